@@ -66,7 +66,7 @@ member is lost, the archive is damaged or could not be tested, pruning has faile
 or the retention policy of --schedule is missing or ambiguous.`,
 	}
 
-	o.client.register(cmd, defaultEndpoint)
+	o.client.register(cmd, rootUser, defaultEndpoint)
 	o.repository.register(cmd, "to")
 	o.repository.registerIdentity(cmd)
 	f := cmd.Flags()
@@ -153,7 +153,7 @@ func (o *createOptions) run(ctx context.Context, cmd *cobra.Command) (admin.JobR
 		o.request.Keep = catalog.Keep{} // the manifest must not record it either, because the leader prunes by that
 	}
 	if o.dataDir == "" {
-		if err := o.client.resolveEndpoints(cmd); err != nil {
+		if err := o.client.resolve(cmd); err != nil {
 			return admin.JobResult{}, err
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -91,4 +92,27 @@ func TestCertsProtectsTheCAs(t *testing.T) {
 	if _, err := os.Stat("next/ca"); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("Stat(next/ca): error = %v, want ErrNotExist, because the CAs must not be copied", err)
 	}
+}
+
+// A user's certificate has that user's permissions, and keeps working next to its renewal.
+func TestCertsForAUser(t *testing.T) {
+	startWithCertificates(t)
+	runCerts(t, "--from certs --user u --dir certs/u")
+	runCerts(t, "--from certs --user u --dir certs/u-renewed --lifetime 90d")
+
+	for _, dir := range []string{"certs/u", "certs/u-renewed"} {
+		wantOutput(t, "raftsman put a 1 --cert-dir "+dir, "OK")
+		wantError(t, "raftsman put z 1 --cert-dir "+dir, "permission denied")
+
+		files, err := filepath.Glob(dir + "/*")
+		if want := []string{dir + "/ca.crt", dir + "/tls.crt", dir + "/tls.key"}; !slices.Equal(files, want) {
+			t.Errorf("the files are %v (error: %v), want %v", files, err, want)
+		}
+	}
+
+	wantError(t, "raftsman certs --from certs --user u --dir certs/u", "never overwritten")
+	wantError(t, "raftsman certs --user u --dir next", "--user needs --from")
+	wantError(t, "raftsman certs --from certs --user u --dir next --hosts a", "cannot be combined with --hosts")
+	wantError(t, "raftsman certs --from certs/u --user u --dir next", "has created the CAs")
+	wantError(t, "raftsman certs --from certs --user u --dir next --lifetime 5000d", "set --lifetime below")
 }

@@ -42,12 +42,12 @@ manages, use kubectl raft finalize-upgrade instead.`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
 	}
 
-	o.client.register(cmd, defaultEndpoint)
+	o.client.register(cmd, rootUser, defaultEndpoint)
 	return cmd
 }
 
 func (o *finalizeOptions) run(cmd *cobra.Command) error {
-	if err := o.client.resolveEndpoints(cmd); err != nil {
+	if err := o.client.resolve(cmd); err != nil {
 		return err
 	}
 

@@ -1,8 +1,6 @@
 package main
 
 import (
-	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -11,11 +9,9 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"raftsman.dev/cmd/internal/input"
 	"raftsman.dev/node/backup/catalog"
-	"raftsman.dev/node/backup/etcdclient"
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/backup/objectstore"
@@ -173,98 +169,6 @@ func (t *targetFlags) check() error {
 			"set them to the values with which the member will start")
 	}
 	return nil
-}
-
-// passwordVariable is the environment variable that holds the password for --user. A flag would expose the password to
-// other users of the machine.
-const passwordVariable = "RAFTSMAN_PASSWORD"
-
-// clientFlags holds the flags for connecting to a cluster. They are modeled on etcdctl's.
-type clientFlags struct {
-	endpoints []string
-	ca        string
-	cert      string
-	key       string
-	user      string
-}
-
-// defaultEndpoint is the same as etcdctl's. It has no scheme, so that setting the certificate flags enables TLS.
-const defaultEndpoint = "127.0.0.1:2379"
-
-// localEndpoints returns the client ports of raftsman local.
-func localEndpoints() []string { return []string{defaultEndpoint, "127.0.0.1:2389", "127.0.0.1:2399"} }
-
-func (c *clientFlags) register(cmd *cobra.Command, defaultEndpoints ...string) {
-	f := cmd.Flags()
-	f.StringSliceVar(&c.endpoints, "endpoints", defaultEndpoints,
-		"comma-separated client URLs of the members; overrides "+endpointsVariable)
-	f.StringVar(&c.user, "user", "", "user with the root role; the password is read from "+passwordVariable)
-	c.registerTLS(cmd)
-}
-
-func (c *clientFlags) registerTLS(cmd *cobra.Command) {
-	f := cmd.Flags()
-	f.StringVar(&c.ca, "cacert", "", "PEM CA bundle for verifying the members' certificates")
-	f.StringVar(&c.cert, "cert", "", "PEM client certificate")
-	f.StringVar(&c.key, "key", "", "PEM private key of --cert")
-}
-
-// config reads the password and the certificate files, and returns the client configuration.
-func (c *clientFlags) config() (etcdclient.Config, error) {
-	cfg := etcdclient.Config{Endpoints: c.endpoints, User: c.user, Password: os.Getenv(passwordVariable)}
-
-	for _, endpoint := range c.endpoints {
-		if len(strings.Fields(endpoint)) > 1 && !strings.HasPrefix(endpoint, "unix") {
-			return cfg, fmt.Errorf("the endpoint %q contains a space: separate the endpoints with commas", endpoint)
-		}
-	}
-
-	// Reject etcdctl's form --user NAME:PASSWORD, which exposes the password.
-	passwordMisplaced := c.user != "" && (cfg.Password == "" || strings.Contains(c.user, ":"))
-	if passwordMisplaced {
-		return cfg, fmt.Errorf("--user takes only a name, and needs its password in the environment variable %s",
-			passwordVariable)
-	}
-
-	var errs []error
-	read := func(path string) []byte {
-		if path == "" {
-			return nil
-		}
-		content, err := os.ReadFile(path)
-		errs = append(errs, err)
-		return content
-	}
-	cfg.CA = read(c.ca)
-	cfg.Cert = read(c.cert)
-	cfg.Key = read(c.key)
-	return cfg, errors.Join(errs...)
-}
-
-// dial returns a client for all endpoints.
-func (c *clientFlags) dial(ctx context.Context) (*clientv3.Client, error) {
-	cfg, err := c.config()
-	if err != nil {
-		return nil, err
-	}
-
-	client, err := cfg.Dial(c.endpoints...)
-	if errors.Is(err, context.DeadlineExceeded) {
-		err = cmp.Or(c.checkNotStandby(ctx), err)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("connect to %s: %w", strings.Join(c.endpoints, ","), err)
-	}
-	return client, nil
-}
-
-// checkNotStandby returns an error with advice if the endpoints have not answered because they belong to a standby.
-func (c *clientFlags) checkNotStandby(ctx context.Context) error {
-	cfg, err := c.config()
-	if err != nil {
-		return err
-	}
-	return cfg.CheckNotStandby(ctx)
 }
 
 // repositoryFlags holds the flags that specify a backup location and its encryption and signing keys.

@@ -10,7 +10,6 @@ import (
 	"io"
 	"os"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -129,8 +128,7 @@ func asKeyCommand(cmd *cobra.Command, o *keyFlags, run func(keyRequest, context.
 	cmd.Long = cmd.Short + ".\n\nPut -- before an argument that begins with a dash. For more options, use etcdctl."
 
 	var flags clientFlags
-	flags.register(cmd, defaultEndpoint)
-	cmd.Flags().Lookup("user").Usage = "user name; its password is read from " + passwordVariable
+	flags.register(cmd, "user name", defaultEndpoint)
 	cmd.Flags().StringVarP(&o.format, "write-out", "w", formatSimple, "output format, as in etcdctl: simple or json")
 	cmd.SetFlagErrorFunc(explainUnknownFlag)
 
@@ -138,7 +136,7 @@ func asKeyCommand(cmd *cobra.Command, o *keyFlags, run func(keyRequest, context.
 		if err := o.validate(); err != nil {
 			return err
 		}
-		if err := flags.resolveEndpoints(cmd); err != nil {
+		if err := flags.resolve(cmd); err != nil {
 			return err
 		}
 
@@ -153,15 +151,19 @@ func asKeyCommand(cmd *cobra.Command, o *keyFlags, run func(keyRequest, context.
 		}
 		defer r.client.Close()
 
+		if err := r.awaitConnection(&flags); err != nil {
+			return fmt.Errorf("%s %q: %w", cmd.Name(), r.key, err)
+		}
+
 		ctx, cancel := context.WithTimeout(cmd.Context(), etcdclient.RequestTimeout)
 		defer cancel()
 
 		err = run(r, ctx)
 		switch {
 		case errors.Is(err, context.DeadlineExceeded):
-			err = r.explainTimeout(err, &flags)
+			err = r.explainTimeout(err)
 		case errors.Is(err, rpctypes.ErrUserEmpty):
-			err = fmt.Errorf("%w: authentication is enabled, so add --user, or --cert and --key", err)
+			err = fmt.Errorf("%w: authentication is enabled, so add --user, --cert-dir, or --cert and --key", err)
 		case errors.Is(err, rpctypes.ErrCompacted):
 			err = fmt.Errorf("%w: specify a later --rev, or restore the revision from a backup", err)
 		}
@@ -187,29 +189,43 @@ func explainUnknownFlag(cmd *cobra.Command, err error) error {
 	return fmt.Errorf("%w, or use `etcdctl %s`, which has more flags", explained, cmd.Name())
 }
 
-// explainTimeout adds the likely cause and advice to a timeout error.
-func (r keyRequest) explainTimeout(err error, flags *clientFlags) error {
+// awaitConnection waits for a connection to a member, which may still be starting. Connecting is a separate step,
+// because a request's timeout does not tell whether the request was sent.
+func (r keyRequest) awaitConnection(flags *clientFlags) error {
+	ctx, cancel := context.WithTimeout(r.cmd.Context(), etcdclient.RequestTimeout)
+	defer cancel()
+
+	conn := r.client.ActiveConnection()
+	conn.Connect()
+	for state := conn.GetState(); state != connectivity.Ready; state = conn.GetState() {
+		if !conn.WaitForStateChange(ctx, state) {
+			return r.explainNoConnection(flags)
+		}
+	}
+	return nil
+}
+
+// explainNoConnection returns an error with the reason why the client cannot connect, and with advice.
+func (r keyRequest) explainNoConnection(flags *clientFlags) error {
+	cfg, err := flags.config()
+	if err := cmp.Or(err, cfg.CheckNotStandby(r.cmd.Context())); err != nil {
+		return err
+	}
+
+	cause := cmp.Or(etcdclient.ConnectionError(r.cmd.Context(), r.client), context.DeadlineExceeded)
+	return fmt.Errorf("cannot connect to %s, so the request was not sent: %w; list all members in --endpoints, "+
+		"and set --cert-dir (or --cacert, --cert and --key) if they use TLS, or omit these flags if they do not; "+
+		"`raftsman status` shows whether a member is unhealthy", strings.Join(r.client.Endpoints(), ","), cause)
+}
+
+// explainTimeout adds advice to the timeout of a request.
+func (r keyRequest) explainTimeout(err error) error {
 	what := fmt.Sprintf("no answer from %s within %v",
 		strings.Join(r.client.Endpoints(), ","), etcdclient.RequestTimeout)
 	if name := r.cmd.Name(); name == "put" || name == "del" {
 		what += ", so the outcome is unknown"
 	}
-
-	if r.client.ActiveConnection().GetState() == connectivity.Ready {
-		return fmt.Errorf("%s: `raftsman status` shows whether the cluster has a quorum (%w)", what, err)
-	}
-
-	if err := flags.checkNotStandby(r.cmd.Context()); err != nil {
-		return fmt.Errorf("%s: %w", what, err)
-	}
-
-	ctx, cancel := context.WithTimeout(r.cmd.Context(), time.Second)
-	defer cancel()
-	_, cause := etcdclient.Status(ctx, r.client)
-
-	return fmt.Errorf("%s: list all members in --endpoints, and set --cacert, --cert and --key if they use TLS, "+
-		"or omit these flags if they do not; `raftsman status` shows whether a member is unhealthy (%w)",
-		what, cmp.Or(cause, err))
+	return fmt.Errorf("%s: `raftsman status` shows whether the cluster has a quorum (%w)", what, err)
 }
 
 // newKeyRequest parses the command's arguments. For a put without a value, it reads the value from standard input.

@@ -268,7 +268,7 @@ func TestKeyCommandReportsUnreachableEndpoint(t *testing.T) {
 	endpoint := nodetest.FreeAddress(t)
 
 	err := runKeyCommand(t.Context(), endpoint, "", io.Discard, "watch", "a")
-	for _, want := range []string{"no answer from " + endpoint, "connection refused"} {
+	for _, want := range []string{"cannot connect to " + endpoint, "connection refused"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("a watch without a member: got %v, want an error with %q", err, want)
 		}

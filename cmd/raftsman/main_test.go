@@ -12,16 +12,15 @@ import (
 	"raftsman.dev/cmd/internal/help"
 )
 
-// TestMain clears the ETCD_* variables and RAFTSMAN_ENDPOINTS, so that this machine's settings do not affect the tests.
+// TestMain clears the variables of etcd and of the clients, so that this machine's settings do not affect the tests.
 func TestMain(m *testing.M) {
 	if isEtcd(os.Args[0]) { // see etcdProcess
 		main()
 	}
 
-	for _, name := range variablesWith(etcdPrefix) {
+	for _, name := range append(variablesWith(etcdPrefix), clientVariables()...) {
 		_ = os.Unsetenv(name)
 	}
-	_ = os.Unsetenv(endpointsVariable)
 	m.Run()
 }
 

@@ -58,7 +58,7 @@ command again. However, if the machine that runs the command fails during the cu
 stays frozen until you run the command again.`,
 	}
 
-	o.source.register(cmd, defaultEndpoint)
+	o.source.register(cmd, rootUser, defaultEndpoint)
 	cmd.Flags().Lookup("endpoints").Usage = "comma-separated client URLs of the source cluster's members"
 	o.target.register(cmd)
 	cmd.Flags().BoolVar(&o.atOnce, "cut-over", false,
@@ -78,7 +78,9 @@ func (o *migrateOptions) run(ctx context.Context, cmd *cobra.Command) (result ad
 				"specify the source cluster with --endpoints", variable)
 		}
 	}
-	o.source.warnAboutPlainText(cmd)
+	if err := o.source.resolve(cmd); err != nil {
+		return result, err
+	}
 
 	source, err := o.source.config()
 	if err := errors.Join(err, o.target.check()); err != nil {

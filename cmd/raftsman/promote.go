@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -15,7 +14,6 @@ import (
 	"raftsman.dev/cmd/internal/process"
 	"raftsman.dev/cmd/internal/role"
 	"raftsman.dev/cmd/internal/status"
-	"raftsman.dev/node/backup/etcdclient"
 )
 
 // newPromoteCommand returns `raftsman promote`.
@@ -40,7 +38,7 @@ manages, use kubectl raft promote instead.`,
 		},
 	}
 
-	flags.register(cmd, defaultEndpoint)
+	flags.register(cmd, rootUser, defaultEndpoint)
 	options.Register(cmd)
 	return cmd
 }
@@ -66,32 +64,32 @@ manages, set spec.standby to true instead.`,
 		},
 	}
 
-	flags.register(cmd, defaultEndpoint)
+	flags.register(cmd, rootUser, defaultEndpoint)
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	return cmd
 }
 
 // withCluster calls run with the cluster at the endpoints, and a context that a signal cancels.
 func withCluster(cmd *cobra.Command, flags *clientFlags, run func(context.Context, role.Cluster) error) error {
-	if err := flags.resolveEndpoints(cmd); err != nil {
+	if err := flags.resolve(cmd); err != nil {
 		return err
 	}
 	cfg, err := flags.config()
 	if err != nil {
 		return err
 	}
-	tlsConfig, err := cfg.TLS()
+	login, err := cfg.PasswordLogin()
+	if err != nil {
+		return err
+	}
+	client, err := cfg.HTTPClient(login)
 	if err != nil {
 		return err
 	}
 
 	ctx, stop := process.UntilSignal(cmd.Context())
 	defer stop()
-	transport := passwordTransport{next: &http.Transport{TLSClientConfig: tlsConfig}, login: cfg}
-	c := &standaloneCluster{
-		client:    admin.Client{HTTP: &http.Client{Transport: transport}},
-		endpoints: withScheme(tlsConfig, cfg.Endpoints...),
-	}
+	c := &standaloneCluster{client: admin.Client{HTTP: client}, endpoints: cfg.URLs(cfg.Endpoints...)}
 	if _, err := c.Leader(ctx); err != nil {
 		return err
 	}
@@ -99,20 +97,6 @@ func withCluster(cmd *cobra.Command, flags *clientFlags, run func(context.Contex
 		return err
 	}
 	return run(ctx, c)
-}
-
-// passwordTransport adds the user's password to each request.
-type passwordTransport struct {
-	next  http.RoundTripper
-	login etcdclient.Config
-}
-
-func (t passwordTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	if t.login.User != "" {
-		r = r.Clone(r.Context())
-		r.SetBasicAuth(t.login.User, t.login.Password)
-	}
-	return t.next.RoundTrip(r)
 }
 
 // standaloneCluster implements role.Cluster through the members' client ports.

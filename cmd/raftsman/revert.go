@@ -35,12 +35,11 @@ func newRevertCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
 	}
 
-	o.client.register(cmd, defaultEndpoint)
+	o.client.register(cmd, "user with read and write access to the keys", defaultEndpoint)
 	f := cmd.Flags()
-	f.Lookup("user").Usage = "user with read and write access to the keys; " +
-		"the password is read from " + passwordVariable
 	f.StringSliceVar(&o.from.endpoints, "from", nil,
 		"client URLs of a restored copy from which to read the earlier state")
+	f.StringVar(&o.from.certDir, "from-cert-dir", "", "overrides --cert-dir for --from")
 	f.StringVar(&o.from.ca, "from-cacert", "", "overrides --cacert for --from")
 	f.StringVar(&o.from.cert, "from-cert", "", "overrides --cert for --from")
 	f.StringVar(&o.from.key, "from-key", "", "overrides --key for --from")
@@ -50,7 +49,7 @@ func newRevertCommand() *cobra.Command {
 }
 
 func (o *revertOptions) run(cmd *cobra.Command) error {
-	if err := o.client.resolveEndpoints(cmd); err != nil {
+	if err := o.client.resolve(cmd); err != nil {
 		return err
 	}
 
@@ -69,10 +68,14 @@ func (o *revertOptions) run(cmd *cobra.Command) error {
 		return o.revert.Run(cmd, target, nil)
 	}
 
-	o.from.ca = cmp.Or(o.from.ca, o.client.ca)
-	o.from.cert = cmp.Or(o.from.cert, o.client.cert)
-	o.from.key = cmp.Or(o.from.key, o.client.key)
+	if o.from.certDir == "" {
+		files := o.client.files()
+		o.from.ca = cmp.Or(o.from.ca, files.CA)
+		o.from.cert = cmp.Or(o.from.cert, files.Cert)
+		o.from.key = cmp.Or(o.from.key, files.Key)
+	}
 	o.from.user = cmp.Or(o.from.user, o.client.user)
+	o.from.verbatim = o.client.verbatim
 	o.from.warnAboutPlainText(cmd)
 
 	source, err := o.from.dial(cmd.Context())

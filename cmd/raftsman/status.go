@@ -3,12 +3,8 @@ package main
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
-	"net/http"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -49,26 +45,22 @@ members advertise.
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
 	}
 
-	cmd.Flags().StringSliceVar(&o.client.endpoints, "endpoints", []string{defaultEndpoint},
-		"comma-separated URLs of the members' client ports or metrics ports; overrides "+endpointsVariable)
-	cmd.Flags().Lookup("endpoints").DefValue = "[]" // hide the default, because run also tries other ports
+	o.client.register(cmd, "user name", defaultEndpoint)
+	endpoints := cmd.Flags().Lookup("endpoints")
+	endpoints.Usage = "comma-separated URLs of the members' client ports or metrics ports; " +
+		"overrides " + endpointsVariable
+	endpoints.DefValue = "[]" // hide the default, because run also tries other ports
 	cmd.Flags().DurationVar(&o.timeout, "request-timeout", status.Timeout, "time to wait for the members to respond")
-	cmd.Flags().StringVar(&o.client.user, "user", "", "user name; its password is read from "+passwordVariable)
-	o.client.registerTLS(cmd)
 	o.format.Register(cmd)
 	return cmd
 }
 
 func (o *statusOptions) run(cmd *cobra.Command) error {
-	if err := o.client.resolveEndpoints(cmd); err != nil {
+	if err := o.client.resolve(cmd); err != nil {
 		return err
 	}
 
 	cfg, err := o.client.config()
-	if err != nil {
-		return err
-	}
-	tlsConfig, err := cfg.TLS()
 	if err != nil {
 		return err
 	}
@@ -77,19 +69,15 @@ func (o *statusOptions) run(cmd *cobra.Command) error {
 	if isDefault {
 		cfg.Endpoints = localEndpoints()
 	}
-	urls := withScheme(tlsConfig, cfg.Endpoints...)
+	urls := cfg.URLs(cfg.Endpoints...)
 
-	client := admin.Client{HTTP: &http.Client{Transport: &http.Transport{TLSClientConfig: tlsConfig}}}
-	if cfg.User != "" {
-		login, err := logIn(cmd.Context(), cfg)
-		if err != nil {
-			return err
-		}
-		client.HTTP.Transport = tokenTransport{
-			next:      client.HTTP.Transport,
-			token:     login.Token,
-			endpoints: slices.Concat(urls, login.ClientURLs),
-		}
+	login, err := logIn(cmd.Context(), cfg)
+	if err != nil {
+		return err
+	}
+	var client admin.Client
+	if client.HTTP, err = cfg.HTTPClient(login); err != nil {
+		return err
 	}
 
 	ctx, cancel := context.WithTimeout(cmd.Context(), o.timeout)
@@ -97,7 +85,7 @@ func (o *statusOptions) run(cmd *cobra.Command) error {
 
 	var cluster *status.Cluster
 	if isDefault {
-		metricsURLs := withScheme(tlsConfig, "127.0.0.1:2381", "127.0.0.1:2391", "127.0.0.1:2401")
+		metricsURLs := cfg.URLs("127.0.0.1:2381", "127.0.0.1:2391", "127.0.0.1:2401")
 		cluster, err = findCluster(ctx, client, metricsURLs, urls)
 	} else {
 		cluster, err = status.Discover(ctx, client, status.Endpoints{URLs: urls})
@@ -113,9 +101,13 @@ func (o *statusOptions) run(cmd *cobra.Command) error {
 	return status.Exit(cluster)
 }
 
-// logIn logs in as cfg.User. The result is empty if authentication is disabled. It tries all endpoints at once, so that
-// an unresponsive member, which the user wants to find, does not fail the login.
+// logIn logs in as cfg.User. The result is empty if there is no user, or if authentication is disabled. It tries all
+// endpoints at once, so that an unresponsive member, which the user wants to find, does not fail the login.
 func logIn(ctx context.Context, cfg etcdclient.Config) (etcdclient.Login, error) {
+	if cfg.User == "" {
+		return etcdclient.Login{}, nil
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, etcdclient.RequestTimeout)
 	defer cancel()
 
@@ -138,31 +130,12 @@ func logIn(ctx context.Context, cfg etcdclient.Config) (etcdclient.Login, error)
 		case r.err == nil || errors.Is(r.err, rpctypes.ErrAuthNotEnabled):
 			return r.login, nil
 		case errors.Is(r.err, rpctypes.ErrAuthFailed):
-			return etcdclient.Login{}, fmt.Errorf("log in as %q: %w", cfg.User, r.err)
+			return etcdclient.Login{}, fmt.Errorf("log in: %w", r.err)
 		}
 		firstErr = cmp.Or(firstErr, r.err)
 	}
-	return etcdclient.Login{}, fmt.Errorf("log in as %q: %w: a login needs a client port and a quorum; "+
-		"without a quorum, omit --user and specify the metrics ports (--listen-metrics-urls)", cfg.User, firstErr)
-}
-
-// tokenTransport adds an auth token to the requests for the endpoints. Other URLs do not get the token, because they
-// are guesses, and another program may listen there.
-type tokenTransport struct {
-	next      http.RoundTripper
-	token     string
-	endpoints []string
-}
-
-func (t tokenTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	isTarget := func(endpoint string) bool {
-		return strings.HasPrefix(r.URL.String(), strings.TrimSuffix(endpoint, "/")+"/")
-	}
-	if slices.ContainsFunc(t.endpoints, isTarget) {
-		r = r.Clone(r.Context())
-		r.Header.Set("Authorization", t.token)
-	}
-	return t.next.RoundTrip(r)
+	return etcdclient.Login{}, fmt.Errorf("log in: %w: a login needs a client port and a quorum; "+
+		"without a quorum, omit --user and specify the metrics ports (--listen-metrics-urls)", firstErr)
 }
 
 // findCluster looks for a cluster at the default URLs. It tries the metrics ports first, because they need no client
@@ -182,20 +155,4 @@ func findCluster(ctx context.Context, client admin.Client, metricsURLs, clientUR
 		return second, nil
 	}
 	return first, nil
-}
-
-// withScheme adds a scheme to the endpoints that have none: https if tlsConfig is set, and http otherwise.
-func withScheme(tlsConfig *tls.Config, endpoints ...string) (urls []string) {
-	scheme := "http://"
-	if tlsConfig != nil {
-		scheme = "https://"
-	}
-
-	for _, endpoint := range endpoints {
-		if !strings.Contains(endpoint, "://") {
-			endpoint = scheme + endpoint
-		}
-		urls = append(urls, endpoint)
-	}
-	return urls
 }

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
-	"net/http/httptest"
 	"regexp"
 	"strings"
 	"testing"
@@ -13,6 +11,7 @@ import (
 	"raftsman.dev/api/admin"
 	"raftsman.dev/cmd/internal/status"
 	"raftsman.dev/node"
+	"raftsman.dev/node/backup/etcdclient"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/replication/membership"
 )
@@ -149,32 +148,12 @@ func TestStatusWithUserNeedsOneEndpoint(t *testing.T) {
 func TestStatusRejectsInvalidToken(t *testing.T) {
 	t.Parallel()
 	url := "http://" + nodetest.StartAuthCluster(t, nil, "a").Member("a").ClientAddress()
-	forged := tokenTransport{next: http.DefaultTransport, token: "forged", endpoints: []string{url}}
+	forged, err := etcdclient.Config{}.HTTPClient(etcdclient.Login{Token: "forged"})
+	nodetest.NoError(t, err)
 
-	_, err := admin.Client{HTTP: &http.Client{Transport: forged}}.Status(t.Context(), url, admin.StatusOptions{})
+	_, err = admin.Client{HTTP: forged}.Status(t.Context(), url, admin.StatusOptions{})
 	if err == nil || !strings.Contains(err.Error(), "requires a client certificate") {
 		t.Errorf("status with a forged token: error = %v, want a rejection", err)
-	}
-}
-
-func TestTokenIsSentOnlyToEndpoints(t *testing.T) {
-	t.Parallel()
-	received := make(chan string, 1)
-	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		received <- r.Header.Get("Authorization")
-	}))
-	defer server.Close()
-
-	shorterPort := server.URL[:len(server.URL)-1]
-	for endpoint, want := range map[string]string{server.URL: "secret", server.URL + "/": "secret", shorterPort: ""} {
-		sender := tokenTransport{next: server.Client().Transport, token: "secret", endpoints: []string{endpoint}}
-		response, err := sender.RoundTrip(httptest.NewRequest(http.MethodGet, server.URL+"/v1/status", nil))
-		nodetest.NoError(t, err)
-		nodetest.NoError(t, response.Body.Close())
-
-		if got := <-received; got != want {
-			t.Errorf("with the endpoint %s, %s receives the token %q, want %q", endpoint, server.URL, got, want)
-		}
 	}
 }
 
@@ -203,8 +182,8 @@ func TestStatusFallsBackToClientPorts(t *testing.T) {
 		}
 		return urls
 	}
-	metricsOfA := withScheme(nil, cluster.Member("a").MetricsAddress())
-	closed := withScheme(nil, nodetest.FreeAddress(t))
+	metricsOfA := []string{"http://" + cluster.Member("a").MetricsAddress()}
+	closed := []string{"http://" + nodetest.FreeAddress(t)}
 
 	for _, test := range []struct {
 		name       string

@@ -28,13 +28,13 @@ func newUsageCommand() *cobra.Command {
 		RunE:  func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
 	}
 
-	o.client.register(cmd, localEndpoints()...)
+	o.client.register(cmd, rootUser, localEndpoints()...)
 	o.usage.Register(cmd)
 	return cmd
 }
 
 func (o *usageOptions) run(cmd *cobra.Command) error {
-	if err := o.client.resolveEndpoints(cmd); err != nil {
+	if err := o.client.resolve(cmd); err != nil {
 		return err
 	}
 

@@ -13,14 +13,14 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 
 	"raftsman.dev/api/pki"
-	"raftsman.dev/api/textfile"
 )
 
 // RequestTimeout is the time limit for a unary request.
@@ -31,8 +31,10 @@ type Config struct {
 	// Endpoints are the members' client URLs.
 	Endpoints []string
 	// CA, Cert and Key are PEM-encoded. All are optional. An empty file is invalid, because it must not turn TLS off.
-	CA, Cert, Key  []byte
+	CA, Cert, Key []byte
+	// User and Password are sent without a final newline or other padding (see textfile.Value), unless Verbatim is set.
 	User, Password string
+	Verbatim       bool
 }
 
 // Dial returns a client for the given endpoints. The client connects on first use, unless it has to log in, which it
@@ -47,11 +49,12 @@ func (c Config) Dial(endpoints ...string) (*clientv3.Client, error) {
 		return nil, err
 	}
 
+	user, password := c.credentials()
 	config := clientv3.Config{
 		Endpoints:            endpoints,
 		TLS:                  tlsConfig,
-		Username:             c.User,
-		Password:             c.Password,
+		Username:             user,
+		Password:             password,
 		DialKeepAliveTime:    10 * time.Second,
 		DialKeepAliveTimeout: 10 * time.Second,
 		Logger:               zap.NewNop(),
@@ -66,55 +69,37 @@ func (c Config) Dial(endpoints ...string) (*clientv3.Client, error) {
 	}
 
 	client, err := clientv3.New(config)
-
-	// Credentials from a file often end with a newline. It may belong to the password, so it is sent at first.
-	config.Username = textfile.Value([]byte(c.User))
-	config.Password = textfile.Value([]byte(c.Password))
-	isPadded := config.Username != c.User || config.Password != c.Password
-	isComplete := config.Username != "" && config.Password != "" // otherwise the client would not log in at all
-	if errors.Is(err, rpctypes.ErrAuthFailed) && isPadded && isComplete {
-		return clientv3.New(config)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return nil, c.explainLoginTimeout(err, endpoints)
 	}
-	return client, err
+	return client, c.explainRejection(err)
 }
 
-// Login is what a user needs for HTTP requests to the members.
-type Login struct {
-	// Token is the value of the Authorization header: an auth token, or for a standby the password.
-	Token string
-	// ClientURLs are the URLs that the members advertise.
-	ClientURLs []string
-}
-
-// LogIn logs in at the endpoint.
-func (c Config) LogIn(ctx context.Context, endpoint string) (Login, error) {
-	probing, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
-	if c.isStandby(probing, endpoint) {
-		return c.logInAtStandby(ctx, endpoint)
-	}
-
-	client, err := c.Dial(endpoint)
+// explainLoginTimeout adds the connection error, if there is one, which etcd's client hides while it waits to log in.
+func (c Config) explainLoginTimeout(timeout error, endpoints []string) error {
+	client, err := c.anonymous().Dial(endpoints...)
 	if err != nil {
-		return Login{}, err
+		return timeout
 	}
 	defer client.Close()
 
-	// The client has logged in already, but does not expose its token.
-	response, err := client.Authenticate(ctx, client.Username, client.Password)
-	if err != nil {
-		return Login{}, err
+	if cause := ConnectionError(context.Background(), client); cause != nil {
+		return fmt.Errorf("%w: %w", timeout, cause)
 	}
-	list, err := client.MemberList(ctx, clientv3.WithSerializable())
-	if err != nil {
-		return Login{}, err
-	}
+	return timeout
+}
 
-	login := Login{Token: response.Token}
-	for _, m := range list.Members {
-		login.ClientURLs = append(login.ClientURLs, m.ClientURLs...)
+// ConnectionError returns the reason why the client cannot connect, such as a failed TLS handshake. It returns nil if
+// the client is connected, or if it finds no reason within a second.
+func ConnectionError(ctx context.Context, client *clientv3.Client) error {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+
+	_, err := Status(ctx, client)
+	if failure := status.Convert(err); failure.Code() == codes.Unavailable {
+		return errors.New(failure.Message())
 	}
-	return login, nil
+	return nil
 }
 
 // TLS returns the TLS configuration, or nil if there is neither a CA nor a client certificate. It returns an error if a
@@ -163,8 +148,8 @@ func (c Config) Members(ctx context.Context) ([]Member, error) {
 	var requests sync.WaitGroup
 	for i, endpoint := range c.Endpoints {
 		requests.Go(func() {
-			status, err := c.status(ctx, endpoint)
-			members[i] = Member{Endpoint: endpoint, Status: status, Err: err}
+			response, err := c.status(ctx, endpoint)
+			members[i] = Member{Endpoint: endpoint, Status: response, Err: err}
 		})
 	}
 	requests.Wait()

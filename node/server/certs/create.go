@@ -47,6 +47,16 @@ func CredentialFiles(dir string) Files {
 	}
 }
 
+// ClientFiles returns the paths of the client's files in dir. If Create or Issue has written dir, they are root's files
+// in DirClient. Any other directory must have the layout of CredentialFiles, as IssueUser writes it.
+func ClientFiles(dir string) Files {
+	root := CredentialFiles(filepath.Join(dir, DirClient))
+	if _, err := os.Stat(root.Cert); err == nil {
+		return root
+	}
+	return CredentialFiles(dir)
+}
+
 // CALifetime is the minimum validity of the CAs that Create generates. It is long because a certificate cannot outlive
 // its CA, so a CA that expired together with its first certificates could not renew them.
 const CALifetime = 10 * 365 * 24 * time.Hour
@@ -58,7 +68,7 @@ func Create(dir, cluster string, hosts []string, now time.Time, lifetime time.Du
 	if !regexp.MustCompile(`^[\w.-]+$`).MatchString(cluster) {
 		return fmt.Errorf("--cluster is %q: use letters, digits, dots, hyphens and underscores", cluster)
 	}
-	if err := checkRequest(dir, hosts, lifetime); err != nil {
+	if err := cmp.Or(checkHosts(hosts), checkOutput(dir, lifetime)); err != nil {
 		return err
 	}
 
@@ -83,15 +93,10 @@ func Create(dir, cluster string, hosts []string, now time.Time, lifetime time.Du
 	return files.write(dir)
 }
 
-// checkRequest validates the arguments that Create and Issue have in common.
-func checkRequest(dir string, hosts []string, lifetime time.Duration) error {
-	switch {
-	case dir == "":
-		return errors.New("--dir is missing: specify a new directory for the certificates")
-	case len(hosts) == 0:
+// checkHosts validates the names for the server certificates.
+func checkHosts(hosts []string) error {
+	if len(hosts) == 0 {
 		return errors.New("--hosts is empty: list the DNS names and IP addresses at which clients reach the members")
-	case lifetime <= 0:
-		return fmt.Errorf("--lifetime is %v: it must be positive", lifetime)
 	}
 
 	// The last label must contain a letter, so that a mistyped IP address is not accepted as a DNS name.
@@ -100,6 +105,17 @@ func checkRequest(dir string, hosts []string, lifetime time.Duration) error {
 		if net.ParseIP(host) == nil && !dnsName.MatchString(host) {
 			return fmt.Errorf("--hosts contains %q: list DNS names and IP addresses, without scheme and port", host)
 		}
+	}
+	return nil
+}
+
+// checkOutput validates the arguments that all kinds of certificates have in common.
+func checkOutput(dir string, lifetime time.Duration) error {
+	switch {
+	case dir == "":
+		return errors.New("--dir is missing: specify a new directory for the certificates")
+	case lifetime <= 0:
+		return fmt.Errorf("--lifetime is %v: it must be positive", lifetime)
 	}
 
 	if _, err := os.Lstat(dir); err == nil {
@@ -145,16 +161,24 @@ func issueAll(
 
 	all := contents{}
 	for _, h := range holders {
-		pair, err := h.ca.Issue(h.leaf, now, lifetime)
-		if err != nil {
+		if err := all.issue(h.files, h.ca, h.leaf, now, lifetime); err != nil {
 			return nil, err
 		}
-		all[h.files.Cert] = pair.Cert
-		all[h.files.Key] = pair.Key
-		// Re-encode it, because the CA's file may contain its key.
-		all[h.files.CA] = pki.EncodeCertificates(h.ca.Certificate)
 	}
 	return all, nil
+}
+
+// issue adds a new certificate, its key and its CA at the paths in f.
+func (c contents) issue(f Files, ca *pki.CA, leaf pki.Leaf, now time.Time, lifetime time.Duration) error {
+	pair, err := ca.Issue(leaf, now, lifetime)
+	if err != nil {
+		return err
+	}
+
+	c[f.Cert] = pair.Cert
+	c[f.Key] = pair.Key
+	c[f.CA] = pki.EncodeCertificates(ca.Certificate) // re-encoded, because the CA's file may contain its key
+	return nil
 }
 
 // write atomically creates dir with all the files. Only the owner can read them.

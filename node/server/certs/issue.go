@@ -23,7 +23,7 @@ const (
 // Issue does not modify from, and does not copy the CAs' keys. It returns the same errors as Create. It also fails if a
 // CA is missing, belongs to another cluster, or is not valid for the whole lifetime.
 func Issue(dir, from string, hosts []string, now time.Time, lifetime time.Duration) error {
-	if err := checkRequest(dir, hosts, lifetime); err != nil {
+	if err := cmp.Or(checkHosts(hosts), checkOutput(dir, lifetime)); err != nil {
 		return err
 	}
 
@@ -51,6 +51,30 @@ func Issue(dir, from string, hosts []string, now time.Time, lifetime time.Durati
 	cas := map[string]*pki.CA{memberCA: members, clientCA: clients}
 	files, err := issueAll(cas, identity.Cluster, hosts, now, lifetime)
 	if err != nil {
+		return err
+	}
+	return files.write(dir)
+}
+
+// IssueUser writes a client certificate for a user to the new directory dir, in the layout of CredentialFiles. Like
+// Issue, it signs with the client CA in the directory from, and it returns the same errors.
+func IssueUser(dir, from, user string, now time.Time, lifetime time.Duration) error {
+	if err := checkOutput(dir, lifetime); err != nil {
+		return err
+	}
+
+	earlier := Options{Dir: filepath.Join(from, DirMember)}
+	ca, _, err := loadCA(caFiles(from, clientCA), earlier.Files(Client).Cert)
+	if err != nil {
+		return fmt.Errorf("--from: %w", err)
+	}
+	if err := checkValidity(ca, now, lifetime); err != nil {
+		return fmt.Errorf("--from: %w", err)
+	}
+
+	files := contents{}
+	leaf := pki.Leaf{CommonName: user, Client: true}
+	if err := files.issue(CredentialFiles(""), ca, leaf, now, lifetime); err != nil {
 		return err
 	}
 	return files.write(dir)

@@ -85,8 +85,8 @@ func TestHostsAreNamesOrAddresses(t *testing.T) {
 		"a..b":          false,
 		"-":             false,
 	} {
-		if err := checkRequest(filepath.Join(t.TempDir(), "new"), []string{host}, time.Hour); (err == nil) != valid {
-			t.Errorf("checkRequest with host %q: error = %v, want valid = %v", host, err, valid)
+		if err := checkHosts([]string{host}); (err == nil) != valid {
+			t.Errorf("checkHosts with host %q: error = %v, want valid = %v", host, err, valid)
 		}
 	}
 }
