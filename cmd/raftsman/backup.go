@@ -1,13 +1,9 @@
 package main
 
 import (
-	"errors"
 	"fmt"
-	"os"
 
 	"github.com/spf13/cobra"
-
-	"raftsman.dev/api/pki"
 )
 
 // newBackupCommand returns `raftsman backup`, the parent of the commands that manage backups.
@@ -87,55 +83,4 @@ been replaced.`,
 		return nil
 	}
 	return cmd
-}
-
-func newBackupKeygenCommand() *cobra.Command {
-	var private, public string
-	cmd := &cobra.Command{
-		Use:   "keygen --signing-key FILE --public-key FILE",
-		Short: "Generate a key pair for signing and verifying backups",
-		Long: `Generate an Ed25519 key pair and write it to two PEM files, which must not exist yet.
-
-Pass the signing key to the members and to ` + "`raftsman backup create`" + `.
-
-Store the public key separately from the backups, in a place that survives the loss of the cluster.
-When you restore with the public key, only data that this cluster has signed is used.`,
-		Args: noArguments,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := writeKeyPair(private, public); err != nil {
-				return err
-			}
-			fmt.Fprintf(cmd.OutOrStdout(), "wrote the signing key %s and its public key %s\n", private, public)
-			return nil
-		},
-	}
-
-	cmd.Flags().StringVar(&private, "signing-key", "signing.key", "output file for the private key")
-	cmd.Flags().StringVar(&public, "public-key", "signing.pub", "output file for the public key")
-	return cmd
-}
-
-// writeKeyPair generates a signing key pair, and writes it to two new files. If the public key cannot be written, it
-// removes the private key file.
-func writeKeyPair(private, public string) error {
-	privatePEM, publicPEM, err := pki.NewSigningKey()
-	if err != nil {
-		return err
-	}
-	if err := writeNewFile(private, privatePEM, 0o600); err != nil {
-		return err
-	}
-	if err := writeNewFile(public, publicPEM, 0o644); err != nil {
-		return errors.Join(err, os.Remove(private))
-	}
-	return nil
-}
-
-func writeNewFile(path string, content []byte, mode os.FileMode) error {
-	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
-	if err != nil {
-		return fmt.Errorf("%w; specify a new file, because keys are never overwritten", err)
-	}
-	_, err = file.Write(content)
-	return errors.Join(err, file.Sync(), file.Close())
 }
