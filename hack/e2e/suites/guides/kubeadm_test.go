@@ -136,17 +136,16 @@ func bootNodes(t *testing.T, image string) []node {
 		t.Fatalf("prepare the programs and images: %v\n%s", err, out)
 	}
 
-	names := []string{"api", "a", "b", "c"}
 	machines := []sandbox{newSandbox(t)}
 	var nodes []node
-	for _, name := range names[1:] {
+	for _, name := range []string{"a", "b", "c"} {
 		s := bootSandbox(t, "hack/e2e/suites/guides/systemd.sh")
 		s.await("systemctl is-system-running", "running")
 		machines = append(machines, s)
 		nodes = append(nodes, node{sandbox: s, name: name})
 	}
 
-	connect(t, machines, names)
+	connect(machines, "api.example", "a.example", "b.example", "c.example")
 	machines[0].run(startBalancer)
 
 	for _, n := range nodes {

@@ -142,6 +142,27 @@ func (s sandbox) follow(block docpage.Block) {
 // path returns where this machine finds a file of the sandbox.
 func (s sandbox) path(name string) string { return fmt.Sprintf("/proc/%d/root%s", s.pid, name) }
 
+// connect links sandboxes to a bridge in the first of them, under these host names.
+func connect(machines []sandbox, hosts ...string) {
+	hub := machines[0]
+	hub.run("ip link add hub up type bridge")
+
+	for i, s := range machines {
+		// Only this machine knows both process IDs, but it may lack the program ip.
+		link := fmt.Sprintf("link add eth0 netns %d type veth peer name port%d netns %d", s.pid, i, hub.pid)
+		args := append([]string{"--mount", "--net", "--target", fmt.Sprint(hub.pid), "ip"}, strings.Fields(link)...)
+		if out, err := exec.Command("nsenter", args...).CombinedOutput(); err != nil {
+			s.t.Fatalf("ip %s: %v\n%s", link, err, out)
+		}
+
+		hub.run(fmt.Sprintf("ip link set port%d master hub up", i))
+		s.run(fmt.Sprintf("ip address add 192.0.2.%d/24 dev eth0 && ip link set eth0 up", i+1))
+		for _, other := range machines {
+			other.run(fmt.Sprintf("echo 192.0.2.%d %s >> /etc/hosts", i+1, hosts[i]))
+		}
+	}
+}
+
 // page has the commands of a page that have not run yet.
 type page struct {
 	t      *testing.T

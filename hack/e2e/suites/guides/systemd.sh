@@ -9,7 +9,7 @@ printf '[Journal]\nStorage=volatile\nReadKMsg=no\nAudit=\n' > /etc/systemd/journ
 
 mkdir /run/units
 cp /lib/systemd/system/systemd-journald{.service,.socket,-dev-log.socket} /run/units
-for target in sysinit basic network-online multi-user; do
+for target in sysinit basic network-online timers multi-user; do
   printf '[Unit]\nWants=systemd-journald.service\n' > "/run/units/$target.target"
 done
 

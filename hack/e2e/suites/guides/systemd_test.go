@@ -3,21 +3,21 @@ package guides
 import (
 	"context"
 	"fmt"
-	"os"
-	"os/exec"
 	"strings"
 	"testing"
 
 	"raftsman.dev/hack/docpage"
-	"raftsman.dev/node/nodetest"
 )
 
 func TestSystemd(t *testing.T) {
 	skipUnlessEnabled(t)
 	t.Parallel()
+	setup := openPage(t, "docs/guides/standalone.md")
+	setup.keepChapter("Set up three machines")
+	install := setup.next("Install the unit")
+
 	guide := openPage(t, "docs/guides/standalone.md")
 	guide.keepChapter("Run under systemd")
-	install := guide.next("Install the unit")
 
 	s := bootMachine(t, install)
 	s.follow(guide.next("Start one member"))
@@ -30,7 +30,9 @@ func TestSystemd(t *testing.T) {
 	checkRestoreWithoutChown(s, restore)
 	checkRestoreIntoMountPoint(s, restore)
 
-	followThreeMachines(t, guide, install)
+	// Without its member, the first machine serves as the workstation.
+	s.run("systemctl stop raftsman")
+	followThreeMachines(s, setup, install)
 }
 
 // bootMachine starts a sandbox with systemd, and installs the unit.
@@ -39,7 +41,7 @@ func bootMachine(t *testing.T, install docpage.Block) sandbox {
 	s.await("systemctl is-system-running", "running")
 	t.Cleanup(func() {
 		if t.Failed() {
-			journal, _ := s.try(context.Background(), "journalctl --unit raftsman --lines 20 --output cat")
+			journal, _ := s.try(context.Background(), "journalctl --unit 'raftsman*' --lines 20 --output cat")
 			t.Logf("the end of the journal:\n%s", journal)
 		}
 	})
@@ -82,49 +84,4 @@ func checkRestoreIntoMountPoint(s sandbox, restore docpage.Block) {
 	s.run("mount --bind /var/lib/raftsman /var/lib/raftsman")
 	s.run("raftsman put greeting 'after the backup'")
 	s.follow(restore)
-}
-
-func followThreeMachines(t *testing.T, guide *page, install docpage.Block) {
-	const heading = "Run three members under systemd"
-	names := []string{"a", "b", "c"}
-
-	var machines []sandbox
-	for range names {
-		machines = append(machines, bootMachine(t, install))
-	}
-	connect(t, machines, names)
-
-	first := machines[0]
-	first.follow(guide.next(heading))
-	for _, s := range machines[1:] {
-		nodetest.NoError(t, os.CopyFS(s.path("/src/certs/member"), os.DirFS(first.path("/src/certs/member"))))
-	}
-
-	start := guide.next(heading)
-	for i, s := range machines {
-		member := fmt.Sprintf("NAME=%s\nHOST=%[1]s.example\n", names[i])
-		s.run(strings.Replace(start.Text, "NAME=a\nHOST=a.example\n", member, 1))
-	}
-	first.await(guide.next(heading).Text, "Available; survives 1 failure")
-}
-
-// connect links sandboxes to a bridge in the first of them, as the hosts NAME.example.
-func connect(t *testing.T, machines []sandbox, names []string) {
-	hub := machines[0]
-	hub.run("ip link add hub up type bridge")
-
-	for i, s := range machines {
-		// Only this machine knows both process IDs, but it may lack the program ip.
-		link := fmt.Sprintf("link add eth0 netns %d type veth peer name port%d netns %d", s.pid, i, hub.pid)
-		args := append([]string{"--mount", "--net", "--target", fmt.Sprint(hub.pid), "ip"}, strings.Fields(link)...)
-		if out, err := exec.Command("nsenter", args...).CombinedOutput(); err != nil {
-			t.Fatalf("ip %s: %v\n%s", link, err, out)
-		}
-
-		hub.run(fmt.Sprintf("ip link set port%d master hub up", i))
-		s.run(fmt.Sprintf("ip address add 192.0.2.%d/24 dev eth0 && ip link set eth0 up", i+1))
-		for _, other := range machines {
-			other.run(fmt.Sprintf("echo 192.0.2.%d %s.example >> /etc/hosts", i+1, names[i]))
-		}
-	}
 }
