@@ -466,8 +466,10 @@ func addRootPassword(pod *corev1.PodSpec, from api.PasswordSource) {
 		Key:                  string(from.Key),
 	}
 	variable := corev1.EnvVar{Name: "RAFTSMAN_PASSWORD", ValueFrom: &corev1.EnvVarSource{SecretKeyRef: source}}
+	// Every byte of the Secret belongs to the password. Earlier images would reject the flag, but ignore its variable.
+	verbatim := corev1.EnvVar{Name: "RAFTSMAN_VERBATIM_PASSWORD", Value: "true"}
 
-	pod.Containers[0].Env = append(pod.Containers[0].Env, variable)
+	pod.Containers[0].Env = append(pod.Containers[0].Env, variable, verbatim)
 	addArgs(pod, "--user="+api.RootUser)
 }
 

@@ -287,6 +287,10 @@ func TestBackupUsesPasswordWithoutTLS(t *testing.T) {
 		if has := slices.ContainsFunc(got.Env, isPassword); has != want {
 			t.Errorf("TLS mode %s: has the password variable = %t, want %t; variables: %v", mode, has, want, got.Env)
 		}
+		verbatim := corev1.EnvVar{Name: "RAFTSMAN_VERBATIM_PASSWORD", Value: "true"}
+		if has := slices.Contains(got.Env, verbatim); has != want {
+			t.Errorf("TLS mode %s: keeps every byte of the password = %t, want %t", mode, has, want)
+		}
 	}
 }
 

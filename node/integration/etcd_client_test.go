@@ -145,7 +145,7 @@ func TestEtcdClientWithMutualTLS(t *testing.T) {
 	checkErrorContains(t, "Members with another CA", err, "unknown authority")
 }
 
-// Credentials work with any padding that a Secret may add. A password that really has padding keeps its meaning.
+// Credentials work with any padding that a Secret may add. A password that really has padding needs Verbatim.
 func TestEtcdClientLogsInWithSavedCredentials(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
@@ -167,7 +167,7 @@ func TestEtcdClientLogsInWithSavedCredentials(t *testing.T) {
 
 	root := dialEtcdClient(t, etcdclient.Config{User: "root", Password: nodetest.Password}, at)
 	nodetest.Expect(t, nil)(root.UserChangePassword(t.Context(), "u", " padded\n"))
-	dialEtcdClient(t, etcdclient.Config{User: "u", Password: " padded\n"}, at)
+	dialEtcdClient(t, etcdclient.Config{User: "u", Password: " padded\n", Verbatim: true}, at)
 
 	for _, wrong := range []string{"padded", "wrong\n", "\n"} {
 		_, err := etcdclient.Config{User: "u", Password: wrong}.Dial(at)

@@ -44,6 +44,9 @@ func TestBackupPage(t *testing.T) {
 	must(t, s3.client.MakeBucket(t.Context(), "backups", minio.MakeBucketOptions{}))
 	page := newBackupPage(t, p, s3)
 	page.run("backup keygen")
+	recipient, err := os.ReadFile(filepath.Join(page.dir, "key.pub"))
+	must(t, err)
+	page.prelude += "export PUBLIC_KEY=" + string(recipient)
 	page.startMember("")
 	page.put("backup")
 	page.run("--schedule daily")
@@ -111,10 +114,9 @@ func newBackupPage(t *testing.T, p programs, s3 *s3Server) *backupPage {
 	for name, path := range p {
 		must(t, os.Symlink(path, in("bin", name)))
 	}
-	key, _ := newAgeKey(t, page.dir)
 	files := certs.CredentialFiles(in("certs", certs.DirClient))
-	page.prelude = fmt.Sprintf("cd %q\nexport PATH=%q PUBLIC_KEY=%s ETCDCTL_CACERT=%q ETCDCTL_CERT=%q ETCDCTL_KEY=%q\n",
-		page.dir, in("bin"), key.Recipient(), files.CA, files.Cert, files.Key)
+	page.prelude = fmt.Sprintf("cd %q\nexport PATH=%q ETCDCTL_CACERT=%q ETCDCTL_CERT=%q ETCDCTL_KEY=%q\n",
+		page.dir, in("bin"), files.CA, files.Cert, files.Key)
 	page.prelude += page.block("export LOCATION") + "\n"
 
 	config, err := transport.TLSInfo{CertFile: files.Cert, KeyFile: files.Key, TrustedCAFile: files.CA}.ClientConfig()
