@@ -7,6 +7,7 @@
 //	usage    shows storage usage by key prefix, for `raftsman usage` and `kubectl raft usage`
 //	revert   reverts keys to an earlier state, for `raftsman revert` and `kubectl raft revert`
 //	kube     reads and changes a RaftCluster and reaches its members from outside Kubernetes, for `kubectl raft`
+//	settings a member's configuration from flags, variables and etcd's configuration file, for `raftsman node`
 //	help     groups commands and flags in --help, and builds the errors for unknown commands
 //	input    the rules for all flag values: spaces, empty values, and one parser for each kind of value
 //	output   the --output flag, exit codes, confirmation prompts, and the formatting of sizes and durations

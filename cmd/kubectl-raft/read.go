@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"raftsman.dev/cmd/internal/input"
 	"raftsman.dev/cmd/internal/kube"
 	"raftsman.dev/cmd/internal/output"
 	"raftsman.dev/cmd/internal/page"
@@ -68,7 +69,7 @@ exit code is 2 if only some of the logs can be read.`,
 
 	f := cmd.Flags()
 	f.BoolVarP(&o.Follow, "follow", "f", false, "stream new lines until interrupted")
-	f.DurationVar(&o.Since, "since", 0, "show only lines newer than this duration, such as 10m")
+	f.Var(input.Duration(&o.Since, 0), "since", "show only lines newer than this duration, such as 10m")
 	f.Int64Var(&o.Tail, "tail", 1000, "number of lines to read from the end of each log; -1 reads all lines")
 	f.BoolVarP(&o.Previous, "previous", "p", false, "show the logs of the previous instance of each container")
 	cmd.MarkFlagsMutuallyExclusive("follow", "previous")

@@ -94,7 +94,7 @@ func registerOperatorFlags(cmd *cobra.Command, o *controllers.Options) {
 		"sign Pod certificates if Kubernetes supports them and the operator has permission; otherwise, "+
 			"the certificates for spec.access are written to Secrets")
 	f.IntVar(&o.Concurrency, "concurrency", 4, "number of RaftClusters to reconcile concurrently")
-	f.DurationVar(&o.Poll, "poll-interval", 10*time.Second,
+	f.Var(input.Duration(&o.Poll, 10*time.Second), "poll-interval",
 		"interval between status requests to the members while no operation is in progress")
 	f.BoolVar(&o.NetworkPolicies, "network-policies", false,
 		"create a NetworkPolicy for each RaftCluster; the policy blocks an operator that runs outside Kubernetes "+
@@ -103,7 +103,7 @@ func registerOperatorFlags(cmd *cobra.Command, o *controllers.Options) {
 		"create a Prometheus Operator PodMonitor for each RaftCluster")
 	f.StringToStringVar(&o.Scraping.Labels, "pod-monitor-labels", nil,
 		"additional PodMonitor labels, as KEY=VALUE")
-	f.DurationVar(&o.Scraping.Interval, "pod-monitor-interval", 0,
+	f.Var(input.Duration(&o.Scraping.Interval, 0), "pod-monitor-interval",
 		"PodMonitor scrape interval; 0 uses the Prometheus default")
 	f.Var(&o.Scraping.Relabelings, "pod-monitor-relabelings", "additional PodMonitor relabelings, as a JSON list")
 }

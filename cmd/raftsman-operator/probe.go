@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"raftsman.dev/cmd/internal/input"
 )
 
 // newProbeCommand returns `raftsman-operator probe URL`. The Helm chart's test uses it, because the image has no shell.
@@ -23,7 +25,7 @@ func newProbeCommand() *cobra.Command {
 		},
 	}
 
-	cmd.Flags().DurationVar(&timeout, "timeout", timeout, "how long to retry")
+	cmd.Flags().Var(input.Duration(&timeout, timeout), "timeout", "how long to retry")
 	return cmd
 }
 

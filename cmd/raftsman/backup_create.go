@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/cmd/internal/input"
 	"raftsman.dev/cmd/internal/output"
 	"raftsman.dev/cmd/internal/release"
 	"raftsman.dev/node/backup"
@@ -81,7 +82,7 @@ or the retention policy of --schedule is missing or ambiguous.`,
 		"age public key with which to encrypt the backup; can be repeated")
 	f.StringVar(&o.repository.signingKey, "signing-key", "",
 		"file with the private key that signs the backup; see raftsman backup keygen")
-	f.Int64Var(&o.bytesPerSecond, "bytes-per-second", 0, "rate limit before compression (default: none)")
+	f.Var(input.Bytes(&o.bytesPerSecond), "bytes-per-second", "rate limit before compression (default: none)")
 	f.BoolVar(&o.verify, "verify", false,
 		"verify the backup and the archive before it with test restores into the temporary directory (TMPDIR); "+
 			"the backup is valid only if its own test succeeds")
@@ -91,7 +92,7 @@ or the retention policy of --schedule is missing or ambiguous.`,
 	f.IntVar(&o.request.Keep.Count, "keep", 0, "maximum number of backups to keep for --schedule; 0 means no limit")
 	f.Var(&o.keepFor, "keep-for",
 		"maximum age of the backups to keep for --schedule, such as 36h, 30d or 4w; 0 means no limit")
-	f.TimeVar(&o.startBefore, "start-before", time.Time{}, []string{time.RFC3339},
+	f.Var(input.Time(&o.startBefore), "start-before",
 		"deadline in RFC 3339 format; the command fails if it is started later")
 	cmd.MarkFlagsMutuallyExclusive("salvage", "schedule")
 	cmd.MarkFlagsMutuallyExclusive("data-dir", "endpoints")

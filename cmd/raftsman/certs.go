@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"raftsman.dev/cmd/internal/input"
 	"raftsman.dev/node/server/certs"
 	"raftsman.dev/node/shell"
 )
@@ -43,7 +44,8 @@ keep an encrypted copy of the original directory.`,
 	hosts := f.StringSlice("hosts", []string{"localhost", "127.0.0.1"},
 		"DNS names and IP addresses at which clients reach the members")
 	user := f.String("user", "", "issue only a client certificate for this user; needs --from")
-	lifetime := f.Duration("lifetime", 365*24*time.Hour,
+	lifetime := new(time.Duration)
+	f.Var(input.Duration(lifetime, 365*24*time.Hour), "lifetime",
 		"how long the certificates are valid; new CAs are valid for at least ten years")
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

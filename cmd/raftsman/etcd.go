@@ -22,7 +22,7 @@ func isEtcd(program string) bool { return filepath.Base(program) == "etcd" }
 
 // newEtcdCommand returns the root command for the name etcd. Without a subcommand, it runs a member.
 func newEtcdCommand(program string) *cobra.Command {
-	root := newNodeOptions(program).command()
+	root := newMemberCommand(program)
 	root.Use = "etcd"
 	root.Long = "This is Raftsman, installed under the name etcd.\n\n" + root.Long
 

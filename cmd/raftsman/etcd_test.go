@@ -20,7 +20,7 @@ import (
 )
 
 // Raftsman can be installed under the name etcd, as a drop-in replacement. These tests check what tools that start etcd
-// rely on. configure and configureAs only parse settings, whereas startEtcd runs a real member.
+// rely on.
 
 // readyLine is the log message for which tools that start etcd wait.
 const readyLine = "ready to serve client requests"
@@ -148,53 +148,6 @@ func TestReadyLineOfAddedMember(t *testing.T) {
 	}
 }
 
-// `raftsman node` rejects plain text on a non-loopback address unless --insecure is set. Under the name etcd, it is
-// accepted with a warning.
-func TestPlainTextUnderEtcdsName(t *testing.T) {
-	for _, settings := range []string{
-		"--listen-client-urls=http://192.0.2.1:2379",
-		"--listen-peer-urls=http://192.0.2.1:2380 --initial-cluster=default=http://192.0.2.1:2380",
-		"--listen-metrics-urls=http://0.0.0.0:2381 --cert-file=c --key-file=k",
-	} {
-		if err := configure(settings).err; !strings.Contains(fmt.Sprint(err), "--insecure") {
-			t.Errorf("raftsman node %s: %v; want the advice to add --insecure", settings, err)
-		}
-
-		got := configureAs("etcd", settings)
-		if got.err != nil {
-			t.Errorf("etcd %s: error = %v, want nil", settings, got.err)
-		}
-		if ports := got.cfg.ExposedPorts(); len(ports) != 1 {
-			t.Errorf("etcd %s: ExposedPorts = %v, want one port", settings, ports)
-		}
-	}
-}
-
-// `raftsman node` rejects these settings and asks for a correction. Under the name etcd they must be accepted, because
-// a tool that starts etcd cannot correct them.
-func TestSettingsThatEtcdAccepts(t *testing.T) {
-	for _, settings := range []string{
-		"ETCD_ENABLE_V2=true",
-		"--listen-client-urls=http://0.0.0.0:2379 --advertise-client-urls=http://0.0.0.0:2379",
-		"--listen-client-urls=http://localhost:0 --advertise-client-urls=http://localhost:0",
-		"--listen-peer-urls=http://0.0.0.0:2380",
-		"--listen-peer-urls=http://0.0.0.0:2380 --initial-cluster=default=http://0.0.0.0:2380",
-		"--initial-cluster=default=http://a:2380 --advertise-client-urls=http://localhost:2379",
-	} {
-		if configure(settings+" --insecure").err == nil {
-			t.Errorf("raftsman node %s succeeded, want an error", settings)
-		}
-
-		got := configureAs("etcd", settings)
-		if got.err != nil {
-			t.Errorf("etcd %s: error = %v, want nil", settings, got.err)
-		}
-		if len(got.cfg.InitialCluster) != 1 {
-			t.Errorf("etcd %s: InitialCluster = %v, want one member", settings, got.cfg.InitialCluster)
-		}
-	}
-}
-
 // With --listen-client-http-urls, the gRPC port must not serve HTTP, and the HTTP port must not serve gRPC. etcd
 // behaves the same way, and firewall rules may rely on it.
 func TestSeparateHTTPURLs(t *testing.T) {
@@ -220,21 +173,6 @@ func TestSeparateHTTPURLs(t *testing.T) {
 		}
 		if (err == nil) != (address == forHTTP) {
 			t.Errorf("HTTP at %s: %v; want it served only at %s", address, err, forHTTP)
-		}
-	}
-}
-
-func TestInvalidHTTPURLsAreRejected(t *testing.T) {
-	t.Chdir(t.TempDir())
-	const samePort = "--listen-client-urls=http://127.0.0.1:1 --listen-client-http-urls=http://127.0.0.1:1"
-
-	for settings, advice := range map[string]string{
-		samePort: "use different ports",
-		"--listen-client-http-urls=https://localhost:1": "--listen-client-http-urls has https",
-		"--listen-client-http-urls=http://192.0.2.1:1":  "--listen-client-http-urls is not limited to loopback",
-	} {
-		if err := configure(settings + " --data-dir=d").err; !strings.Contains(fmt.Sprint(err), advice) {
-			t.Errorf("%s: %v; want an error with %q", settings, err, advice)
 		}
 	}
 }
@@ -284,5 +222,22 @@ func TestGatewayCanBeDisabled(t *testing.T) {
 
 		checkHTTPStatus(t, http.MethodPost, url+"/v3/kv/put", want)
 		checkHTTPStatus(t, http.MethodGet, url+"/version", http.StatusOK)
+	}
+}
+
+// If only the program name is replaced in etcd's systemd unit, raftsman gets a member's settings but no subcommand.
+// That must be an error, because printing the help would look like a successful start.
+func TestSettingsWithoutCommand(t *testing.T) {
+	t.Setenv("ETCD_NAME", "a")
+	for args, rejected := range map[string]bool{
+		"":                            true,
+		"--snapshot-count=1 --name a": true,
+		"--help":                      false,
+		"node --name a":               false,
+		"--data-dir=d inspect":        false,
+	} {
+		if err := rejectStartAsEtcd(newRootCommand(), strings.Fields(args)); (err != nil) != rejected {
+			t.Errorf("raftsman %s: error = %v, want rejected = %t", args, err, rejected)
+		}
 	}
 }

@@ -5,17 +5,15 @@ import (
 	"fmt"
 	"os"
 	"strconv"
-	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"raftsman.dev/cmd/internal/input"
+	"raftsman.dev/cmd/internal/settings"
 	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/backup/objectstore"
-	"raftsman.dev/node/config"
 	"raftsman.dev/node/progress"
 	"raftsman.dev/node/raft"
 )
@@ -26,12 +24,9 @@ import (
 type idFlag[ID raft.MemberID | raft.ClusterID] struct{ id ID }
 
 func (f *idFlag[ID]) Set(text string) error {
-	id, err := strconv.ParseUint(text, 16, 64)
+	id, err := input.ParseID(text)
 	f.id = ID(id)
-	if err != nil || len(text) != 16 || id == 0 {
-		return errors.New("specify the ID as 16 hex digits")
-	}
-	return nil
+	return err
 }
 
 func (f *idFlag[ID]) String() string {
@@ -43,109 +38,12 @@ func (f *idFlag[ID]) String() string {
 
 func (*idFlag[ID]) Type() string { return "ID" }
 
-// urlsFlag is a flag value that holds comma-separated URLs. As in etcd, repeating the flag replaces the earlier value.
-type urlsFlag []config.URL
-
-func (f *urlsFlag) Set(text string) (err error) {
-	if text == "" { // the default
-		*f = nil
-		return nil
-	}
-
-	*f, err = config.ParseListenURLs(text)
-	return err
-}
-
-func (f *urlsFlag) String() string {
-	var all []string
-	for _, u := range *f {
-		all = append(all, u.String())
-	}
-	return strings.Join(all, ",")
-}
-
-func (*urlsFlag) Type() string { return "URLs" }
-
-// allowListFlag is a flag value that holds a comma-separated allow list. As in etcd, repeating the flag replaces the
-// earlier value.
-type allowListFlag []string
-
-// Set rejects a list of empty names, which would allow everything. Unset variables in a template could produce one.
-// checkEmptyFlags handles an empty text.
-func (f *allowListFlag) Set(text string) error {
-	*f = config.SplitList(text)
-	if len(*f) == 0 && text != "" {
-		return errors.New("list the allowed names, or remove the flag")
-	}
-	return nil
-}
-
-func (f *allowListFlag) String() string { return strings.Join(*f, ",") }
-
-func (*allowListFlag) Type() string { return "names" }
-
-// peerURLFlag is the value of --initial-advertise-peer-urls.
-type peerURLFlag struct {
-	address *string // receives host:port
-	tls     bool
-}
-
 // registerPeerURL adds --initial-advertise-peer-urls to a command that writes a data directory. The directory stores
 // only the address, so the URL's scheme has no effect.
 func registerPeerURL(cmd *cobra.Command, address *string) {
-	cmd.Flags().Var(&peerURLFlag{address: address}, "initial-advertise-peer-urls",
+	cmd.Flags().Var(settings.PeerAddress(address), "initial-advertise-peer-urls",
 		"peer URL that this member advertises to the other members")
 }
-
-func (f *peerURLFlag) Set(text string) error {
-	if text == "" { // the default
-		*f.address = ""
-		return nil
-	}
-
-	urls, err := config.ParseURLs(text)
-	if err != nil {
-		return err
-	}
-	if len(urls) > 1 {
-		return errors.New("a member has one peer address: specify only the URL that all other members reach")
-	}
-
-	*f.address = urls[0].Address
-	f.tls = urls[0].TLS
-	return nil
-}
-
-func (f *peerURLFlag) url() config.URL { return config.URL{Address: *f.address, TLS: f.tls} }
-
-func (f *peerURLFlag) String() string {
-	if *f.address == "" {
-		return ""
-	}
-	return f.url().String()
-}
-
-func (*peerURLFlag) Type() string { return "URL" }
-
-// millisecondsFlag is a flag value that holds a duration. As in etcd, a number without a unit is in milliseconds.
-type millisecondsFlag time.Duration
-
-func (f *millisecondsFlag) Set(text string) error {
-	if _, err := strconv.ParseUint(text, 10, 64); err == nil {
-		text += "ms"
-	}
-
-	d, err := input.ParseDuration(text)
-	if err != nil || d <= 0 {
-		return errors.New("specify a positive number of milliseconds, such as 1000, or a duration, such as 1s")
-	}
-	*f = millisecondsFlag(d)
-	return nil
-}
-
-func (f *millisecondsFlag) String() string { return fmt.Sprint(time.Duration(*f).Milliseconds()) }
-
-func (*millisecondsFlag) Type() string { return "ms" }
 
 // targetFlags holds the flags that describe the first member of a new cluster.
 type targetFlags struct{ newcluster.Target }
@@ -158,8 +56,8 @@ func (t *targetFlags) register(cmd *cobra.Command) {
 	registerPeerURL(cmd, &t.PeerAddress)
 
 	for _, name := range []string{"initial-cluster", "initial-cluster-token"} {
-		addEtcdFlag(f, name, "run this command for one member only, and start the others with empty data directories",
-			never)
+		settings.AddRejected(f, name,
+			"run this command for one member only, and start the others with empty data directories")
 	}
 }
 

@@ -3,11 +3,8 @@ package main
 import (
 	"fmt"
 	"os"
-	"reflect"
-	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -16,6 +13,13 @@ import (
 	"raftsman.dev/cmd/internal/input/inputtest"
 	"raftsman.dev/node/nodetest"
 )
+
+// emptyInEtcd lists the flags of a member for which etcd accepts an empty value.
+const emptyInEtcd = `data-dir config-file log-level initial-cluster auto-compaction-retention auth-token
+	listen-client-urls listen-client-http-urls listen-peer-urls listen-metrics-urls
+	advertise-client-urls initial-advertise-peer-urls
+	cert-file key-file trusted-ca-file client-crl-file tls-min-version
+	peer-cert-file peer-key-file peer-trusted-ca-file peer-cert-allowed-cn peer-cert-allowed-hostname`
 
 func TestEveryFlagWithEmptyValueAndSpaces(t *testing.T) {
 	for name, newRoot := range map[string]func() *cobra.Command{
@@ -40,79 +44,17 @@ func TestEveryFlagWithEmptyValueAndSpaces(t *testing.T) {
 			},
 		}
 
-		for _, flag := range emptyInEtcd {
+		for flag := range strings.FieldsSeq(emptyInEtcd) {
 			program.MayBeEmpty = append(program.MayBeEmpty, "node --"+flag, "etcd --"+flag)
 		}
 		for _, cmd := range help.All(newRoot()) {
 			cmd.Flags().VisitAll(func(f *pflag.Flag) {
-				if _, isUnsupported := f.Value.(*etcdValue); isUnsupported {
-					program.Verbatim = append(program.Verbatim, cmd.Name()+" --"+f.Name)
+				if _, isVerbatim := f.Annotations["verbatim"]; isVerbatim && f.Hidden { // an unsupported etcd flag
+					program.MayBeEmpty = append(program.MayBeEmpty, cmd.Name()+" --"+f.Name)
 				}
 			})
 		}
 		t.Run(name, program.Check)
-	}
-}
-
-// Spaces must not change whether an unsupported etcd flag is ignored or rejected.
-func TestUnsupportedEtcdFlagsWithSpaces(t *testing.T) {
-	newNodeCommand().Flags().VisitAll(func(f *pflag.Flag) {
-		value, isUnsupported := f.Value.(*etcdValue)
-		for _, text := range []string{"", "false", "true", "*", "TLS1.3"} {
-			if isUnsupported && value.harmless(" "+text+"\r") != value.harmless(text) {
-				t.Errorf("--%s: spaces change whether %q is harmless", f.Name, text)
-			}
-		}
-	})
-
-	t.Setenv("ETCD_AUTO_TLS", "false\r")
-	nodetest.NoError(t, configure("").err)
-}
-
-// As in etcd, an empty value must give the same member as a missing flag. It must cause a warning.
-func TestEmptyEtcdFlags(t *testing.T) {
-	want := configure("")
-	for _, name := range emptyInEtcd {
-		if !hasWord(sharedFlags, name) {
-			t.Errorf("--%s may be empty, but is not an etcd flag", name)
-		}
-		if name == "auth-token" {
-			continue
-		}
-
-		got := configure("--" + name + "=")
-		if got.err != nil || !reflect.DeepEqual(got.cfg, want.cfg) {
-			t.Errorf("--%s=: error = %v, configuration:\n%+v\nwant\n%+v", name, got.err, got.cfg, want.cfg)
-		}
-		if !got.warnsAbout(`"--` + name + `" "advice"="its value is empty`) {
-			t.Errorf("--%s=: warnings = %q, want one about the empty value", name, got.warnings)
-		}
-	}
-}
-
-// An unset value in a template must not turn a protection off.
-func TestEmptyVariablesOfOwnFlags(t *testing.T) {
-	for _, name := range []string{"RAFTSMAN_ARCHIVE", "RAFTSMAN_ARCHIVE_RECIPIENT", "RAFTSMAN_TLS_DIR"} {
-		if err := configure(name + "=").err; !strings.Contains(fmt.Sprint(err), name+" is empty") {
-			t.Errorf("%s=: error = %v, want one that calls the variable empty", name, err)
-		}
-	}
-}
-
-// Variables and the configuration file must follow the same rules as the command line.
-func TestRulesApplyToAllSourcesOfSettings(t *testing.T) {
-	t.Chdir(t.TempDir())
-	nodetest.WriteFile(t, "f", []byte("quota-backend-bytes: ' 1GiB'\nauto-compaction-retention: 7d\n"))
-	t.Setenv("RAFTSMAN_ARCHIVE_INTERVAL", " 1m\r")
-
-	got := configure("--config-file=f --store-check-interval=1d")
-	nodetest.NoError(t, got.err)
-
-	values := []any{got.cfg.QuotaBytes, got.cfg.AutoCompaction.Period, got.cfg.Archive.Interval,
-		got.cfg.StoreCheckInterval}
-	want := []any{int64(1 << 30), 7 * 24 * time.Hour, time.Minute, 24 * time.Hour}
-	if !slices.Equal(values, want) {
-		t.Errorf("quota, retention, archive interval and check interval = %v, want %v", values, want)
 	}
 }
 

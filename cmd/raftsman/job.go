@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/cmd/internal/settings"
 	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/outcome"
@@ -22,7 +23,7 @@ import (
 func asJob(cmd *cobra.Command, run func(context.Context) (admin.JobResult, error)) *cobra.Command {
 	var file string
 	cmd.Flags().StringVar(&file, "result-file", "", "file to which the result is written as JSON")
-	cmd.Args = cobra.MatchAll(rejectEtcdFlags, noArguments)
+	cmd.Args = cobra.MatchAll(settings.RejectEtcdFlags, noArguments)
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		keepPrivate()

@@ -8,6 +8,7 @@ import (
 
 	"raftsman.dev/cmd/internal/local"
 	"raftsman.dev/cmd/internal/process"
+	"raftsman.dev/cmd/internal/settings"
 )
 
 // newLocalCommand returns `raftsman local`, which runs a whole cluster on the loopback interface.
@@ -33,7 +34,7 @@ plain text. Flags after -- are passed to every member.`,
 			return noArguments(cmd, args)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			unsetVariables()
+			settings.UnsetVariables()
 
 			binary, err := os.Executable()
 			if err != nil {

@@ -46,20 +46,3 @@ func TestCommandsRejectMistakenLocations(t *testing.T) {
 	nodetest.NoError(t, run(create+"backups/x"))
 	nodetest.NoError(t, run("backup verify --from=backups/x"))
 }
-
-// The archive would look healthy in the wrong place, so the member must not start, wherever the setting comes from.
-func TestMemberRejectsMistakenArchiveLocation(t *testing.T) {
-	for settings, want := range map[string]string{
-		"--archive=s3:/bucket/x":                "--archive: the location is a misspelled URL",
-		`RAFTSMAN_ARCHIVE="/var/backups"`:       "--archive: the location begins or ends with a quote",
-		"RAFTSMAN_ARCHIVE=$HOME/backups":        "--archive: the location contains a variable",
-		"--archive=backups":                     "<nil>",
-		"--archive=s3://bucket/x?ca=/not/there": "<nil>", // the file may appear later, and clients must not wait for it
-	} {
-		t.Run(settings, func(t *testing.T) {
-			if err := configure(settings).err; !strings.Contains(fmt.Sprint(err), want) {
-				t.Errorf("error = %v, want %q", err, want)
-			}
-		})
-	}
-}

@@ -15,9 +15,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"raftsman.dev/cmd/internal/help"
+	"raftsman.dev/cmd/internal/input"
 	"raftsman.dev/cmd/internal/output"
 	"raftsman.dev/cmd/internal/process"
 	"raftsman.dev/cmd/internal/release"
+	"raftsman.dev/cmd/internal/settings"
 	"raftsman.dev/node/config/memorylimit"
 )
 
@@ -38,7 +40,7 @@ func commandFor(program string, args []string) (*cobra.Command, error) {
 	if isEtcd(program) {
 		root := newEtcdCommand(program)
 		if len(args) > 0 && strings.HasPrefix(args[0], "-") {
-			args = withTwoDashes(root.Flags(), args)
+			args = settings.WithTwoDashes(root.Flags(), args)
 		}
 		root.SetArgs(args)
 		return root, nil
@@ -46,7 +48,7 @@ func commandFor(program string, args []string) (*cobra.Command, error) {
 
 	root := newRootCommand()
 	if cmd, _, err := root.Find(args); err == nil && cmd.Name() == "node" {
-		args = withTwoDashes(cmd.Flags(), args)
+		args = settings.WithTwoDashes(cmd.Flags(), args)
 	}
 	root.SetArgs(args)
 	return root, rejectStartAsEtcd(root, args)
@@ -110,7 +112,7 @@ func withSubcommands(root *cobra.Command) *cobra.Command {
 	help.Instead(root, "delete", "use `raftsman del` for a key, or `raftsman backup delete` for a backup")
 	help.Instead(root, "operator", "run `raftsman-operator`, which is in the same image; `make image` builds it")
 	help.Install(root)
-	installInputRules(root)
+	input.Install(root)
 	return root
 }
 

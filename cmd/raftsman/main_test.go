@@ -5,6 +5,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -18,8 +19,11 @@ func TestMain(m *testing.M) {
 		main()
 	}
 
-	for _, name := range append(variablesWith(etcdPrefix), clientVariables()...) {
-		_ = os.Unsetenv(name)
+	for _, entry := range os.Environ() {
+		name, _, _ := strings.Cut(entry, "=")
+		if strings.HasPrefix(name, "ETCD_") || slices.Contains(clientVariables(), name) {
+			_ = os.Unsetenv(name)
+		}
 	}
 	m.Run()
 }

@@ -10,7 +10,34 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/spf13/cobra"
+
+	"raftsman.dev/cmd/internal/settings"
+	"raftsman.dev/node"
 )
+
+// startup is the result of parsing the flags of `raftsman node`, without starting a member.
+type startup struct {
+	cfg node.Config
+	err error
+}
+
+// configure parses and validates a space-separated list of flags.
+func configure(flags string) startup {
+	cmd := &cobra.Command{}
+	s := settings.Register(cmd, settings.Program{Path: "raftsman"})
+	if err := cmd.ParseFlags(strings.Fields(flags)); err != nil {
+		return startup{err: err}
+	}
+
+	cfg, err := s.Config()
+	if err != nil {
+		return startup{err: err}
+	}
+	cfg.Default()
+	return startup{cfg: cfg, err: cfg.Validate()}
+}
 
 // Even in a world-readable data directory, the member's files must be accessible only to its own user.
 func TestDataIsPrivate(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"raftsman.dev/cmd/internal/help"
+	"raftsman.dev/cmd/internal/settings"
 	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/progress"
 )
@@ -50,7 +51,7 @@ there were no writes after the snapshot.
 
 Start the member with ` + "`raftsman node`" + `, and add more members with empty data directories.`,
 		Args: func(cmd *cobra.Command, args []string) error {
-			if err := rejectEtcdFlags(cmd, args); err != nil {
+			if err := settings.RejectEtcdFlags(cmd, args); err != nil {
 				return err
 			}
 			if len(args) != 1 {

@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/cmd/internal/input"
 	"raftsman.dev/cmd/internal/output"
 	"raftsman.dev/cmd/internal/status"
 	"raftsman.dev/node/backup/etcdclient"
@@ -50,7 +51,8 @@ members advertise.
 	endpoints.Usage = "comma-separated URLs of the members' client ports or metrics ports; " +
 		"overrides " + endpointsVariable
 	endpoints.DefValue = "[]" // hide the default, because run also tries other ports
-	cmd.Flags().DurationVar(&o.timeout, "request-timeout", status.Timeout, "time to wait for the members to respond")
+	cmd.Flags().Var(input.Duration(&o.timeout, status.Timeout), "request-timeout",
+		"time to wait for the members to respond")
 	o.format.Register(cmd)
 	return cmd
 }

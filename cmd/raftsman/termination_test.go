@@ -24,16 +24,11 @@ func TestOnlyRefusedDataIsReported(t *testing.T) {
 			args = append(args, "--listen-"+port+"-urls=http://127.0.0.1:0")
 		}
 
-		o := newNodeOptions("raftsman")
-		member := o.command()
-		if err := member.ParseFlags(append(args, flags...)); err != nil {
-			t.Fatal(err)
+		got := configure(strings.Join(append(args, flags...), " "))
+		if got.err != nil {
+			return got.err
 		}
-		cfg, err := o.parse(member)
-		if err != nil {
-			return err
-		}
-		return node.Run(t.Context(), cfg)
+		return node.Run(t.Context(), got.cfg)
 	}
 	messageAfter := func(cause error) string {
 		file := filepath.Join(t.TempDir(), "termination-log")

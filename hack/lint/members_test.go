@@ -10,7 +10,7 @@ import (
 
 // memberTests lists the packages whose tests may start members. Besides node/integration, they are the package that
 // owns the recorded data of releases, and the commands, which Go lets no package below node import.
-var memberTests = []string{"node/integration", "node/compatibility", "cmd/raftsman"}
+var memberTests = []string{"node/integration", "node/compatibility", "cmd/raftsman", "cmd/internal/settings"}
 
 // TestMembersStartInOnePackage keeps the number of test programs that contain a whole member small.
 func TestMembersStartInOnePackage(t *testing.T) {

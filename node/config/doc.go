@@ -34,9 +34,9 @@
 // watchProgressNotifyInterval.
 //
 //  1. Flag. Add the field to Config, its default to Config.Default, its bounds to Config.Validate, and the flag to
-//     nodeOptions.register in cmd/raftsman/node.go. If etcd has a flag of the same name, also edit
-//     cmd/raftsman/etcdflags.go. Remove the name from etcdFlags and etcdSwitches, or the program panics with "flag
-//     redefined". Add the name to sharedFlags, so that the flag's ETCD_* variable works.
+//     cmd/internal/settings/flags.go. If etcd has a flag of the same name, also edit etcd.go in that folder. Remove the
+//     name from etcdFlags and etcdSwitches, or the program panics with "flag redefined". Add the name to sharedFlags,
+//     so that the flag's ETCD_* variable works.
 //  2. Spec. Add the field to RaftClusterSpec in api/v1beta1/types.go, following that package's conventions. Its
 //     comment appears in `kubectl explain` and docs/reference/api.md, and its markers define the validation. Each
 //     validation message explains how to fix the spec. List the field in a group in hack/reference/pages/api.md.tmpl.

@@ -5,18 +5,23 @@
 //     default: `restore --time "$UNSET"` would restore the latest state.
 //   - So is a value that looks like a flag. In `--schedule $UNSET --recipient=KEY`, it would drop the encryption.
 //   - So is a path that begins with ~/. Shells do not expand it in `--to=~/backups`, which would create a directory ~.
-//   - Each kind of value has one parser: durations, times, sizes, numbers and lists.
+//   - A number with leading zeros is decimal.
 //
 // A new flag follows these rules automatically. Verbatim and AllowEmpty declare the exceptions.
+//
+// Durations, times and sizes have more spellings than pflag knows. Declare such flags with Duration, Time and Bytes.
 package input
 
 import (
 	"errors"
 	"os"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"raftsman.dev/node/config/list"
 )
 
 // The keys of the flag annotations in which this package stores the exceptions.
@@ -83,7 +88,7 @@ func Unwrap(v pflag.Value) pflag.Value {
 
 type wrapper interface{ unwrap() pflag.Value }
 
-// value checks and normalizes a text before it passes the text to the flag's own value.
+// value trims and checks a text before it passes the text to the flag's own value.
 type value struct {
 	pflag.Value
 	flag  *pflag.Flag
@@ -103,10 +108,7 @@ func (v *value) Set(text string) error {
 		return errMissing
 	}
 
-	text, err := normalize(v.flag.Name, v.Type(), v.trim(text))
-	if err != nil {
-		return err
-	}
+	text = v.trim(text)
 	if text == "" && !v.mayBeEmpty() {
 		return errEmpty
 	}
@@ -127,16 +129,24 @@ func hasUnexpandedTilde(text string) bool {
 	return err != nil
 }
 
-// trim removes the surrounding spaces, unless they are part of the name of an existing file. Otherwise, a member that
-// etcd or an earlier release has run with --data-dir "data " would start empty in another directory.
+// trim removes the padding from a value: spaces, and the leading zeros of a number.
 func (v *value) trim(text string) string {
 	trimmed := strings.TrimSpace(text)
-	if trimmed == text || v.Type() != "string" {
-		return trimmed
-	}
 
-	if _, err := os.Lstat(text); err == nil {
-		return text
+	switch v.Type() {
+	case "string":
+		// Keep the spaces in the name of an existing file. Otherwise, a member that etcd or an earlier release has run
+		// with --data-dir "data " would start empty in another directory.
+		if _, err := os.Lstat(text); err == nil {
+			return text
+		}
+	case "stringSlice", "stringToString":
+		return strings.Join(list.Split(text), ",")
+	case "int", "int32", "int64", "uint", "uint32", "uint64":
+		// pflag would read revision 0100 as the octal number 64.
+		if number, err := strconv.ParseInt(trimmed, 10, 64); err == nil {
+			return strconv.FormatInt(number, 10)
+		}
 	}
 	return trimmed
 }

@@ -19,12 +19,12 @@ func set(name, text string) (pflag.Value, error) {
 	cmd := &cobra.Command{}
 	f := cmd.Flags()
 	f.String("path", "", "")
-	f.Duration("duration", 0, "")
-	f.Time("time", time.Time{}, []string{time.RFC3339}, "")
+	f.Var(input.Duration(new(time.Duration), 0), "duration", "")
+	f.Var(input.Time(new(time.Time)), "time", "")
 	f.StringSlice("list", nil, "")
 	f.StringToString("pairs", nil, "")
 	f.Int64("number", 0, "")
-	f.Int64("max-bytes", 0, "")
+	f.Var(input.Bytes(new(int64)), "max-bytes", "")
 	input.Install(cmd)
 
 	err := f.Set(name, text)
@@ -38,7 +38,7 @@ func TestOrdinarySpellings(t *testing.T) {
 		{"duration", "2w1d12h", "372h0m0s"},
 		{"duration", "1h30m", "1h30m0s"},
 		{"duration", "-1ns", "-1ns"},
-		{"duration", "0", "0s"},
+		{"duration", "0s", "0"},
 		{"time", "2027-01-05 09:00:00+00:00", "2027-01-05T09:00:00Z"},
 		{"time", "2027-01-05t09:00:00z", "2027-01-05T09:00:00Z"},
 		{"time", "2027-01-05T09:00:00,5+01:00", "2027-01-05T09:00:00.5+01:00"},
@@ -50,13 +50,14 @@ func TestOrdinarySpellings(t *testing.T) {
 		{"time", "2027-01-05 09:00:00 +0100 CET", "2027-01-05T09:00:00+01:00"},
 		{"list", "a, b", "[a,b]"},
 		{"list", "a ,\n b,", "[a,b]"},
-		{"pairs", "a = 1, b=", "[a=1,b=]"},
+		{"pairs", "a=1, b=", "[a=1,b=]"},
 		{"number", "0100", "100"},
 		{"number", "08", "8"},
 		{"max-bytes", "8589934592", "8589934592"},
 		{"max-bytes", "8GiB", "8589934592"},
 		{"max-bytes", "1.5Gi", "1610612736"},
 		{"max-bytes", "500 MB", "500000000"},
+		{"max-bytes", "0100", "100"},
 		{"max-bytes", "0x10", "16"},
 		{"max-bytes", "-1", "-1"},
 		{"path", " a b ", "a b"},

@@ -7,65 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/dustin/go-humanize"
-
-	"raftsman.dev/node/config/list"
 )
-
-// normalize rewrites a trimmed value in the syntax that pflag expects for its type.
-func normalize(name, flagType, text string) (string, error) {
-	if text == "" {
-		return "", nil
-	}
-
-	switch flagType {
-	case "duration":
-		// Keep the other units as they were written, so that a flag can tell 120m from 2h.
-		_, err := ParseDuration(text)
-		return daysOrWeeks.ReplaceAllStringFunc(text, inHours), err
-	case "time":
-		t, err := ParseTime(text)
-		return t.Format(time.RFC3339Nano), err
-	case "stringSlice":
-		return strings.Join(list.Split(text), ","), nil
-	case "stringToString":
-		return normalizePairs(text), nil
-	case "int", "int32", "int64", "uint", "uint32", "uint64":
-		return normalizeNumber(text, strings.Contains(name, "bytes"))
-	}
-	return text, nil
-}
-
-// normalizePairs removes the spaces from a list such as "a = 1, b = 2".
-func normalizePairs(text string) string {
-	pairs := list.Split(text)
-	for i, pair := range pairs {
-		if key, value, ok := strings.Cut(pair, "="); ok {
-			pairs[i] = strings.TrimSpace(key) + "=" + strings.TrimSpace(value)
-		}
-	}
-	return strings.Join(pairs, ",")
-}
-
-// normalizeNumber removes leading zeros, because pflag would read revision 0100 as the octal number 64. A size may have
-// a unit.
-func normalizeNumber(text string, isSize bool) (string, error) {
-	if number, err := strconv.ParseInt(text, 10, 64); err == nil {
-		return strconv.FormatInt(number, 10), nil
-	}
-	if _, err := strconv.ParseInt(text, 0, 64); err == nil || !isSize {
-		return text, nil
-	}
-
-	// The library would read 1,5G as 15 GB, and 1.5 as 1 byte.
-	isAmbiguous := strings.Contains(text, ",") || strings.Trim(text, "0123456789.") == ""
-	size, err := humanize.ParseBytes(text)
-	if err != nil || isAmbiguous {
-		return "", errors.New("specify a number of bytes, or a size such as 500MB or 1.5GiB")
-	}
-	return strconv.FormatUint(size, 10), nil
-}
 
 // daysOrWeeks matches the parts of a duration whose units Go does not have.
 var daysOrWeeks = regexp.MustCompile(`[0-9.]+[dw]`)
@@ -91,6 +33,15 @@ func ParseDuration(text string) (time.Duration, error) {
 		return 0, errors.New("specify a duration with the units ms, s, m, h, d or w, such as 90s, 1h30m or 7d")
 	}
 	return d, nil
+}
+
+// ParseID parses a member ID or a cluster ID. The error shows the expected form.
+func ParseID(text string) (uint64, error) {
+	id, err := strconv.ParseUint(text, 16, 64)
+	if err != nil || len(text) != 16 || id == 0 {
+		return 0, errors.New("specify the ID as 16 hex digits")
+	}
+	return id, nil
 }
 
 // timeExamples completes the errors of ParseTime.

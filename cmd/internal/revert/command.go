@@ -68,7 +68,7 @@ func (o *Options) Register(cmd *cobra.Command) {
 	f := cmd.Flags()
 	o.selection.register(f)
 	f.Int64Var(&o.toRevision, "to-revision", 0, "revision to revert to, which is the last revision before the mistake")
-	f.TimeVar(&o.toTime, "to-time", time.Time{}, []string{time.RFC3339},
+	f.Var(input.Time(&o.toTime), "to-time",
 		"time to revert to, such as 2026-12-24T14:05:00Z, or 10m for ten minutes ago")
 	f.Int64Var(&o.keepAfter, "keep-after", 0, "keep changes made after this revision (default: the current revision)")
 	f.BoolVar(&o.deletedOnly, "deleted-only", false, "only recreate deleted keys; do not modify existing keys")

@@ -160,20 +160,35 @@ func (k Keys) decode(form encoding, in io.Reader, read func(io.Reader) error) er
 	return read(decompressed)
 }
 
+// CheckIdentityFile returns an error if the file cannot be read, or is not a list of age private keys.
+func CheckIdentityFile(path string) error {
+	_, err := readIdentities(path)
+	return err
+}
+
+func readIdentities(path string) ([]age.Identity, error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+
+	identities, err := age.ParseIdentities(bytes.NewReader(textfile.Clean(text)))
+	if err != nil {
+		// Omit the parser's error, because it may quote a part of a private key.
+		return nil, fmt.Errorf("%s contains no age private keys, or a line that is neither such a key nor a comment",
+			path)
+	}
+	return identities, nil
+}
+
 // decrypt returns a reader for the plaintext of in. The error wraps ErrKey if the private key is missing or wrong.
 func (k Keys) decrypt(in io.Reader) (io.Reader, error) {
 	if k.IdentityFile == "" {
 		return nil, fmt.Errorf("it is encrypted: %w", ErrKey)
 	}
-	text, err := os.ReadFile(k.IdentityFile)
+	identities, err := readIdentities(k.IdentityFile)
 	if err != nil {
 		return nil, fmt.Errorf("it is encrypted: %w: %w", err, ErrKey)
-	}
-	identities, err := age.ParseIdentities(bytes.NewReader(textfile.Clean(text)))
-	if err != nil {
-		// Omit the parser's error, because it may quote a part of a private key.
-		return nil, fmt.Errorf("it is encrypted, and %s contains no age private keys, or a line that is neither "+
-			"such a key nor a comment: %w", k.IdentityFile, ErrKey)
 	}
 
 	decrypted, err := age.Decrypt(in, identities...)

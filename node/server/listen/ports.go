@@ -48,23 +48,25 @@ func OpenPorts(bind Bind, a Addresses, h Handshakes, d Descriptors, clients Clie
 
 	p := &Ports{}
 	ports := []struct {
-		flag      string
+		name      string
 		addresses []string
 		options   Options
 		into      *net.Listener
 	}{
-		{"--listen-client-urls", a.Client, client, &p.Client},
-		{"--listen-peer-urls", a.Peer, Options{Handshake: h.Peer, MaxConnections: d.Peer}, &p.Peer},
-		{"--listen-metrics-urls", a.Metrics, Options{Handshake: h.Metrics, MaxConnections: d.Metrics}, &p.Metrics},
-		{"--listen-admin-urls", a.Admin, Options{Handshake: h.Admin, MaxConnections: d.Admin}, &p.Admin},
+		{"client", a.Client, client, &p.Client},
+		{"peer", a.Peer, Options{Handshake: h.Peer, MaxConnections: d.Peer}, &p.Peer},
+		{"metrics", a.Metrics, Options{Handshake: h.Metrics, MaxConnections: d.Metrics}, &p.Metrics},
+		{"admin", a.Admin, Options{Handshake: h.Admin, MaxConnections: d.Admin}, &p.Admin},
 	}
 
+	var own ownSockets
 	for _, port := range ports {
 		port.options.Idle = idleConnection
 		port.options.HandshakeTimeout = handshakeTimeout
-		listener, err := Listen(bind, port.addresses, port.options)
+		listener, err := Listen(own.bindFor(port.name, bind), port.addresses, port.options)
 		if err != nil {
-			err = fmt.Errorf("%s %s: %w: %s", port.flag, strings.Join(port.addresses, ","), err, bindAdvice(err))
+			err = fmt.Errorf("--listen-%s-urls %s: %w: %s",
+				port.name, strings.Join(port.addresses, ","), err, bindAdvice(err))
 			return nil, errors.Join(err, p.Close())
 		}
 		*port.into = listener
@@ -75,6 +77,8 @@ func OpenPorts(bind Bind, a Addresses, h Handshakes, d Descriptors, clients Clie
 // bindAdvice returns advice for the user about an error from Listen.
 func bindAdvice(err error) string {
 	switch {
+	case errors.Is(err, errListedTwice):
+		return "remove one of the two, or give them different port numbers"
 	case errors.Is(err, syscall.EADDRINUSE):
 		return "stop the process that uses this address, or specify another address"
 	case errors.Is(err, syscall.EADDRNOTAVAIL):

@@ -2,6 +2,7 @@ package listen
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"net"
 	"os"
@@ -29,6 +30,9 @@ func System(socketMode fs.FileMode) Bind {
 
 // listenUnix listens on a new socket file, which is removed when the listener is closed.
 func listenUnix(path string, mode fs.FileMode) (net.Listener, error) {
+	if err := checkSocketPath(path); err != nil {
+		return nil, err
+	}
 	if isStale(path) {
 		if err := os.Remove(path); err != nil {
 			return nil, err
@@ -45,11 +49,18 @@ func listenUnix(path string, mode fs.FileMode) (net.Listener, error) {
 	return unixListener{socket}, nil
 }
 
-// isStale reports whether path is a socket that a killed process has left behind. The check ensures that a mistyped
-// path neither deletes another kind of file, nor takes over a running server's socket.
+// checkSocketPath returns an error if path is another kind of file, which a mistyped path must not delete. The system
+// would report that the address is in use.
+func checkSocketPath(path string) error {
+	if info, err := os.Lstat(path); err == nil && info.Mode().Type() != fs.ModeSocket {
+		return fmt.Errorf("%s exists, and is not a socket", path)
+	}
+	return nil
+}
+
+// isStale reports whether a killed process has left a socket at path. A running server's socket must not be taken over.
 func isStale(path string) bool {
-	info, err := os.Lstat(path)
-	if err != nil || info.Mode().Type() != fs.ModeSocket {
+	if _, err := os.Lstat(path); err != nil {
 		return false
 	}
 

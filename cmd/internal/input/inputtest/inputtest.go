@@ -26,8 +26,9 @@ type Program struct {
 	Verbatim []string
 }
 
-// samples has a valid value for each of pflag's types that does not accept 1.
-var samples = map[string]string{"duration": "1s", "time": "2027-01-05T09:00:00Z", "stringToString": "a=b"}
+// samples has a valid value for each type that does not accept 1. pflag's own durations and times reject these values,
+// so the check finds a flag that was declared without package input.
+var samples = map[string]string{"duration": "1d", "time": "2027-01-05 09:00 UTC", "stringToString": "a=b"}
 
 // Check gives every flag of every command an empty value, a blank value, and a value with surrounding spaces.
 func (p Program) Check(t *testing.T) {
@@ -53,6 +54,9 @@ func (p Program) checkFlag(t *testing.T, cmd, reference *cobra.Command, f *pflag
 	}
 
 	sample := cmp.Or(p.Samples[f.Name], p.Samples[f.Value.Type()], samples[f.Value.Type()], "1")
+	if strings.Contains(f.Name, "bytes") {
+		sample = "1MiB"
+	}
 	padded := " \t" + sample + " \r\n"
 
 	if isIn(p.Verbatim) {
@@ -81,7 +85,8 @@ func (p Program) checkFlag(t *testing.T, cmd, reference *cobra.Command, f *pflag
 
 	want, err := parse(reference, sample)
 	if err != nil {
-		t.Fatalf("%q: error = %v: add a valid value to Samples", sample, err)
+		t.Fatalf("%q: error = %v: declare the flag with input.Duration, input.Time or input.Bytes, "+
+			"or add a valid value to Samples", sample, err)
 	}
 	if got, err := parse(cmd, padded); err != nil || got != want {
 		t.Errorf("%q becomes %q with the error %v, want %q", padded, got, err, want)

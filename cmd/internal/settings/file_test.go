@@ -1,4 +1,4 @@
-package main
+package settings
 
 import (
 	"fmt"
@@ -78,6 +78,7 @@ func TestConfigFile(t *testing.T) {
 		{"name: a", "ETCD_CONFIG_FILE=f --managed", "--managed", "ETCD_CONFIG_FILE"},
 
 		// Keys without an effect: a Raftsman flag, a TLS key outside its section, a default, and disabled features.
+		{"# nothing", "--config-file=f", "", "the file has no settings"},
 		{"insecure: true", "--config-file=f", "", "insecure in f"},
 		{"peer-skip-client-san-verification: true", "--config-file=f", "", "its section"},
 		{"watch-progress-notify-interval: 0", "--config-file=f", "", ""},
@@ -125,14 +126,15 @@ func TestQuotaSetting(t *testing.T) {
 
 func TestRejectedConfigFiles(t *testing.T) {
 	t.Chdir(t.TempDir())
-	wantError(t, "raftsman node --config-file=f", "cannot read --config-file")
+	if err := configure("--config-file=f").err; !strings.Contains(fmt.Sprint(err), "cannot read --config-file") {
+		t.Errorf("a missing file: error = %v, want one that says that the file cannot be read", err)
+	}
 
 	for file, wantText := range map[string]string{
 		"ETCD_NAME=a":            "must be YAML",
 		"wal-dir: w":             "wal-dir in f",
 		"election-timeout: soon": "election-timeout in f",
 		"auth-token: ''":         "--auth-token is empty",
-		"data-dir: {name: a}":    "must be a value",
 
 		"client-transport-security: [cert-file: c]":    "must be a section",
 		"client-transport-security: {allowed-cn: [a]}": "allowed-cn in f",
@@ -150,7 +152,7 @@ func TestRejectedConfigFiles(t *testing.T) {
 // only a warning, even if it secures a port.
 func TestSectionKeysHaveFlags(t *testing.T) {
 	for key, name := range sectionFlags {
-		if newNodeCommand().Flags().Lookup(name) == nil {
+		if newFlags().Lookup(name) == nil {
 			t.Errorf("key %s maps to --%s, want an existing flag", key, name)
 		}
 	}

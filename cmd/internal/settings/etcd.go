@@ -1,6 +1,7 @@
-package main
+package settings
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -8,7 +9,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"raftsman.dev/cmd/internal/input"
 	"raftsman.dev/node/config"
+	"raftsman.dev/node/server/certs"
 )
 
 // Users start Raftsman with command lines that were written for etcd. This file lists which etcd flags Raftsman
@@ -26,6 +29,16 @@ const sharedFlags = `name data-dir config-file enable-pprof enable-grpc-gateway 
 	cert-file key-file trusted-ca-file client-cert-auth client-crl-file tls-min-version cipher-suites
 	peer-cert-file peer-key-file peer-trusted-ca-file peer-client-cert-auth
 	peer-cert-allowed-cn peer-cert-allowed-hostname peer-skip-client-san-verification`
+
+// emptyInEtcd lists the supported etcd flags for which etcd accepts an empty value. Templates use it to mean "not set".
+var emptyInEtcd = []string{
+	"data-dir", "config-file", "log-level", "initial-cluster", "auto-compaction-retention", "auth-token",
+	"listen-client-urls", "listen-client-http-urls", "listen-peer-urls", "listen-metrics-urls",
+	"advertise-client-urls", "initial-advertise-peer-urls",
+	"cert-file", "key-file", "trusted-ca-file", "client-crl-file", "tls-min-version",
+	"peer-cert-file", "peer-key-file", "peer-trusted-ca-file",
+	"peer-cert-allowed-cn", "peer-cert-allowed-hostname",
+}
 
 // etcdFlags lists the flags of etcd, up to version 3.7, that Raftsman does not support. The names omit the prefix
 // "experimental-".
@@ -199,7 +212,7 @@ type etcdValue struct {
 }
 
 func (v *etcdValue) Set(text string) error {
-	v.text = text
+	v.text = strings.TrimSpace(text)
 	return nil
 }
 
@@ -224,9 +237,9 @@ func registerEtcdFlags(cmd *cobra.Command) {
 	}
 }
 
-// withTwoDashes rewrites single-dash long flags, which etcd accepts, to use two dashes: -name becomes --name. Flag
+// WithTwoDashes rewrites single-dash long flags, which etcd accepts, to use two dashes: -name becomes --name. Flag
 // values are left unchanged, even if they look like flags.
-func withTwoDashes(flags *pflag.FlagSet, args []string) []string {
+func WithTwoDashes(flags *pflag.FlagSet, args []string) []string {
 	args = slices.Clone(args)
 	for i := 0; i < len(args) && args[i] != "--"; i++ {
 		rest, isFlag := strings.CutPrefix(args[i], "-")
@@ -244,11 +257,15 @@ func withTwoDashes(flags *pflag.FlagSet, args []string) []string {
 	return args
 }
 
+// AddRejected registers an etcd flag that a command does not support. RejectEtcdFlags reports it with the given advice.
+func AddRejected(flags *pflag.FlagSet, name, advice string) { addEtcdFlag(flags, name, advice, never) }
+
 // addEtcdFlag registers an unsupported etcd flag. If it is set to a value that is not harmless, rejectEtcdFlags reports
 // it with the given advice.
 func addEtcdFlag(flags *pflag.FlagSet, name, advice string, harmless func(string) bool) {
 	f := flags.VarPF(&etcdValue{harmless: harmless}, name, "", advice)
 	f.Hidden = true
+	input.Verbatim(flags, name) // the value must keep its type, by which usedEtcdFlags finds it
 	if hasWord(etcdSwitches, name) {
 		f.NoOptDefVal = "true"
 	}
@@ -269,9 +286,12 @@ func usedEtcdFlags(flags *pflag.FlagSet) (harmless, refused []*pflag.Flag) {
 	return harmless, refused
 }
 
-// rejectEtcdFlags returns an error with one line of advice for each unsupported etcd flag that cannot be ignored.
-func rejectEtcdFlags(cmd *cobra.Command, _ []string) error {
-	_, refused := usedEtcdFlags(cmd.Flags())
+// RejectEtcdFlags returns an error with one line of advice for each unsupported etcd flag that cannot be ignored. It is
+// a cobra.PositionalArgs.
+func RejectEtcdFlags(cmd *cobra.Command, _ []string) error { return rejectEtcdFlags(cmd.Flags()) }
+
+func rejectEtcdFlags(flags *pflag.FlagSet) error {
+	_, refused := usedEtcdFlags(flags)
 	if len(refused) == 0 {
 		return nil
 	}
@@ -281,4 +301,24 @@ func rejectEtcdFlags(cmd *cobra.Command, _ []string) error {
 		fmt.Fprintf(&lines, "\n  --%s: %s", f.Name, f.Usage)
 	}
 	return fmt.Errorf("remove these etcd flags:%s", &lines)
+}
+
+// checkEmptyFlags rejects the empty etcd flags with which a member would admit clients or peers that etcd rejects. It
+// records a warning for the others, because an unset variable may have removed a setting such as --trusted-ca-file.
+func (s *Settings) checkEmptyFlags() error {
+	hasPeerTLS := s.cfg.TLS().Files(certs.Peer).Enabled()
+	for _, name := range emptyInEtcd {
+		f := s.env.flags.Lookup(name)
+		switch {
+		case !f.Changed || f.Value.String() != "":
+		case name == "auth-token":
+			return errors.New("--auth-token is empty, which in etcd turns logins with passwords off: " +
+				"remove the flag, and create the users with --no-password")
+		case f.Value.Type() == "names" && hasPeerTLS:
+			return fmt.Errorf("--%s is empty: list the allowed names, or remove the flag to allow all names", name)
+		default:
+			s.env.ignore("--"+name, "its value is empty, so the default applies: specify a value, or remove the flag")
+		}
+	}
+	return nil
 }

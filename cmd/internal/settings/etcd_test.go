@@ -1,4 +1,4 @@
-package main
+package settings
 
 import (
 	"fmt"
@@ -263,22 +263,5 @@ func TestExistingMemberKeepsItsList(t *testing.T) {
 	}
 	if members := got.cfg.BootstrapMembers(); len(members) != 1 {
 		t.Errorf("BootstrapMembers = %v, want 1 member", members)
-	}
-}
-
-// If only the program name is replaced in etcd's systemd unit, raftsman gets a member's settings but no subcommand.
-// That must be an error, because printing the help would look like a successful start.
-func TestSettingsWithoutCommand(t *testing.T) {
-	t.Setenv("ETCD_NAME", "a")
-	for args, rejected := range map[string]bool{
-		"":                            true,
-		"--snapshot-count=1 --name a": true,
-		"--help":                      false,
-		"node --name a":               false,
-		"--data-dir=d inspect":        false,
-	} {
-		if err := rejectStartAsEtcd(newRootCommand(), strings.Fields(args)); (err != nil) != rejected {
-			t.Errorf("raftsman %s: error = %v, want rejected = %t", args, err, rejected)
-		}
 	}
 }

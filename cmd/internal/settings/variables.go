@@ -1,4 +1,4 @@
-package main
+package settings
 
 import (
 	"cmp"
@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/go-logr/logr"
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"raftsman.dev/node/logging"
@@ -41,7 +42,8 @@ func flagOf(flags *pflag.FlagSet, variable string) *pflag.Flag {
 	switch {
 	case f == nil || variable != strings.ToUpper(variable):
 		return nil
-	case f.Name == "help" || f.Name == "version": // not settings; images store their version in ETCD_VERSION
+	// These flags are not settings, and would make a service exit with 0. Images store their version in ETCD_VERSION.
+	case hasWord("help version check", f.Name):
 		return nil
 	case strings.HasPrefix(variable, etcdPrefix) && !isEtcdFlag(f):
 		return nil
@@ -72,10 +74,11 @@ type environment struct {
 	file    string            // the path of the configuration file, if there is one
 	setBy   map[string]string // for each flag that was not on the command line, the variable or key that set it
 	ignored map[string]string // the advice for each setting that has no effect
+	foreign []string          // see Program.ClientVariables
 }
 
-func newEnvironment(flags *pflag.FlagSet) environment {
-	return environment{flags: flags, setBy: map[string]string{}, ignored: map[string]string{}}
+func newEnvironment(flags *pflag.FlagSet, foreign []string) environment {
+	return environment{flags: flags, setBy: map[string]string{}, ignored: map[string]string{}, foreign: foreign}
 }
 
 // apply sets the flags from their variables. The error lists every variable that must be changed.
@@ -102,7 +105,7 @@ func (e environment) applyOwn(name string) error {
 	case os.Getenv(name) == "":
 		return e.applyEmpty(f, name)
 	case f == nil:
-		e.ignore(name, "no flag has this name: see raftsman node --help")
+		e.ignore(name, "no setting has this name: see raftsman node --help")
 	case !f.Changed:
 		return e.set(f, name)
 	}
@@ -164,7 +167,7 @@ func (e environment) setTo(f *pflag.Flag, name, value string) error {
 
 // ignore records a warning about an ignored setting, unless the setting is known to be intended for something else.
 func (e environment) ignore(name, advice string) {
-	if name != passwordVariable && name != endpointsVariable && !serviceVariable.MatchString(name) {
+	if !slices.Contains(e.foreign, name) && !serviceVariable.MatchString(name) {
 		e.ignored[name] = advice
 	}
 }
@@ -173,7 +176,8 @@ func (e environment) ignore(name, advice string) {
 // can safely take precedence. For example, the image sets RAFTSMAN_DATA_DIR, but the user's volume may be mounted at
 // ETCD_DATA_DIR.
 func (e environment) rejectConflict(f *pflag.Flag, name string) error {
-	parsed := newNodeCommand().Flags().Lookup(f.Name).Value // parse the value, so that 1s equals 1000
+	// Parse the value, so that 1s equals 1000.
+	parsed := Register(&cobra.Command{}, Program{}).env.flags.Lookup(f.Name).Value
 	if parsed.Set(os.Getenv(name)) == nil && parsed.String() == f.Value.String() {
 		return nil
 	}
@@ -205,28 +209,28 @@ func (e environment) rejectScriptVariable(name string) error {
 	return fmt.Errorf("remove %s: %s", name, advice)
 }
 
-// explain appends the source of a flag's value to err if err mentions a flag that was set by a variable or a file key.
+// Explain appends the source of a flag's value to err if err mentions a flag that was set by a variable or a file key.
 // The user would not find that flag on the command line. It returns nil if err is nil.
-func (e environment) explain(err error) error {
+func (s *Settings) Explain(err error) error {
 	if err == nil {
 		return nil
 	}
 
 	named := regexp.MustCompile(`--[a-z0-9-]+`).FindAllString(err.Error(), -1)
-	for _, flag := range slices.Sorted(maps.Keys(e.setBy)) {
+	for _, flag := range slices.Sorted(maps.Keys(s.env.setBy)) {
 		if slices.Contains(named, "--"+flag) {
-			err = fmt.Errorf("%w (%s sets --%s)", err, e.setBy[flag], flag)
+			err = fmt.Errorf("%w (%s sets --%s)", err, s.env.setBy[flag], flag)
 		}
 	}
 	return err
 }
 
-// warn logs the flags and variables that have no effect. It omits their values, which may be secrets.
-func (e environment) warn(log logr.Logger) {
-	advice := maps.Clone(e.ignored)
-	harmless, _ := usedEtcdFlags(e.flags)
+// Warn logs the flags and variables that have no effect. It omits their values, which may be secrets.
+func (s *Settings) Warn(log logr.Logger) {
+	advice := maps.Clone(s.env.ignored)
+	harmless, _ := usedEtcdFlags(s.env.flags)
 	for _, f := range harmless {
-		advice[cmp.Or(e.setBy[f.Name], "--"+f.Name)] = f.Usage
+		advice[cmp.Or(s.env.setBy[f.Name], "--"+f.Name)] = f.Usage
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(advice)) {
@@ -234,9 +238,9 @@ func (e environment) warn(log logr.Logger) {
 	}
 }
 
-// unsetVariables removes the RAFTSMAN_* variables, so that child processes do not inherit settings that are meant for a
+// UnsetVariables removes the RAFTSMAN_* variables, so that child processes do not inherit settings that are meant for a
 // single member, such as those of the container image. launch.Start removes the ETCD_* variables.
-func unsetVariables() {
+func UnsetVariables() {
 	for _, name := range variablesWith(variablePrefix) {
 		_ = os.Unsetenv(name) // never fails on Unix
 	}

@@ -1,72 +1,15 @@
-package main
+package settings
 
 import (
 	"fmt"
-	"os"
 	"reflect"
 	"strings"
 	"testing"
 
-	"github.com/go-logr/logr"
-	"github.com/go-logr/logr/funcr"
 	"github.com/spf13/pflag"
 
-	"raftsman.dev/node"
 	"raftsman.dev/node/nodetest"
 )
-
-// startup is the result of parsing the settings of `raftsman node`, without starting a member.
-type startup struct {
-	cfg      node.Config
-	warnings string
-	err      error
-}
-
-// warnsAbout reports whether the warnings contain text. If text is empty, it reports whether there are no warnings.
-func (s startup) warnsAbout(text string) bool {
-	if text == "" {
-		return s.warnings == ""
-	}
-	return strings.Contains(s.warnings, text)
-}
-
-// configure parses and validates settings, a space-separated list. Words of the form NAME=value are set as environment
-// variables, and all other words are command-line arguments.
-func configure(settings string) startup { return configureAs("raftsman", settings) }
-
-// configureAs is configure for a program with the given name.
-func configureAs(program, settings string) (s startup) {
-	var args []string
-	for word := range strings.FieldsSeq(settings) {
-		if name, value, ok := strings.Cut(word, "="); ok && name == strings.ToUpper(name) {
-			_ = os.Setenv(name, value)
-			defer os.Unsetenv(name)
-		} else {
-			args = append(args, word)
-		}
-	}
-
-	o := newNodeOptions(program)
-	cmd := o.command()
-	if err := cmd.ParseFlags(withTwoDashes(cmd.Flags(), args)); err != nil {
-		return startup{err: newRootCommand().FlagErrorFunc()(cmd, err)}
-	}
-	if err := cmd.ValidateArgs(cmd.Flags().Args()); err != nil {
-		return startup{err: err}
-	}
-
-	cfg, err := o.parse(cmd)
-	if err != nil {
-		return startup{err: o.env.explain(err)}
-	}
-	s.cfg = cfg
-	s.cfg.Log = logr.Logger{} // so that two configurations can be compared
-
-	o.env.warn(funcr.New(func(_, line string) { s.warnings += line + "\n" }, funcr.Options{}))
-	cfg.Default()
-	s.err = o.env.explain(cfg.Validate())
-	return s
-}
 
 func etcdVariableOf(flag string) string {
 	return etcdPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
@@ -82,7 +25,7 @@ func TestVariableEqualsFlag(t *testing.T) {
 	}
 	names = append(names, "experimental-watch-progress-notify-interval", "experimental-max-learners")
 
-	flags := newNodeCommand().Flags()
+	flags := newFlags()
 
 	// The list has a valid value for each type of flag.
 	values := []string{"true", "false", "5000", "2s", "existing", "http://[::1]:1", "default=http://[::1]:1"}
@@ -94,9 +37,8 @@ func TestVariableEqualsFlag(t *testing.T) {
 			byFlag := configure("--" + name + "=" + value)
 			byVariable := configure(variable + "=" + value)
 
-			// The variable's error may add the variable's name, and has no pointer to the help. Its warning mentions
-			// the variable instead of the flag.
-			flagError := strings.TrimSuffix(fmt.Sprint(byFlag.err), ": see node --help")
+			// The variable's error may add the variable's name. Its warning mentions the variable instead of the flag.
+			flagError := fmt.Sprint(byFlag.err)
 			if !strings.Contains(fmt.Sprint(byVariable.err), flagError) {
 				t.Errorf("%s=%s: error = %v, want the flag's error %q", variable, value, byVariable.err, flagError)
 			}
@@ -221,6 +163,10 @@ func TestIgnoredSettings(t *testing.T) {
 			added:   "ETCD_INSECURE=true ETCD_ARCHIVE=etcd.tar ETCD_MANAGED=true",
 			warning: "ETCD_INSECURE",
 		},
+		"a variable that would keep the member from running": {
+			added:   "RAFTSMAN_CHECK=true",
+			warning: "RAFTSMAN_CHECK",
+		},
 		"a misspelled Raftsman variable": {
 			added:   "RAFTSMAN_DATADIR=secret",
 			warning: "RAFTSMAN_DATADIR",
@@ -284,7 +230,7 @@ func TestIgnoredSettings(t *testing.T) {
 
 // No supported flag may correspond to a variable that Kubernetes sets for a Service.
 func TestServicesSetNoFlag(t *testing.T) {
-	newNodeCommand().Flags().VisitAll(func(f *pflag.Flag) {
+	newFlags().VisitAll(func(f *pflag.Flag) {
 		if !f.Hidden && serviceVariable.MatchString(etcdVariableOf(f.Name)) {
 			t.Errorf("the variable for --%s matches serviceVariable, so a Kubernetes Service could set it", f.Name)
 		}
