@@ -18,6 +18,8 @@ const maxOperations = 200
 
 // describeCluster implements page.Source.
 func (g *group) describeCluster(context.Context) (page.Cluster, error) {
+	g.viewed.Store(true)
+
 	cluster := page.Cluster{
 		Name:     "local",
 		Location: "processes on this machine",

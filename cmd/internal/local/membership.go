@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"os"
 	"slices"
 	"time"
 
 	"raftsman.dev/api/admin"
-	"raftsman.dev/cmd/internal/page"
 	"raftsman.dev/cmd/raftsman/launch"
 )
 
@@ -27,39 +27,60 @@ type observedMember struct {
 	status admin.Status
 }
 
-// observe reads the status of every running member, and finds the leader.
-func (g *group) observe(ctx context.Context) (members []observedMember, leader observedMember, err error) {
-	for _, m := range g.running() {
-		status, err := g.client.Status(ctx, g.cfg.adminURL(m.Member), admin.StatusOptions{})
-		if err != nil {
-			return nil, leader, fmt.Errorf("member %s: %w", m.Name, err)
-		}
-
-		members = append(members, observedMember{m.Member, status})
-		if status.Role == admin.RoleLeader && status.Term > leader.status.Term {
-			leader = observedMember{m.Member, status}
-		}
+// observe reads the member's status.
+func (g *group) observe(ctx context.Context, m member, options admin.StatusOptions) (observedMember, error) {
+	status, err := g.client.Status(ctx, g.cfg.adminURL(m.Member), options)
+	if err != nil {
+		return observedMember{}, fmt.Errorf("member %s: %w", m.Name, err)
 	}
-
-	if leader.status.Membership == nil {
-		return nil, leader, errNoLeader
-	}
-	return members, leader, nil
+	return observedMember{m.Member, status}, nil
 }
 
-// confirmedLeader returns the leader after a quorum has confirmed it. A leader that has lost its quorum keeps its role
-// for an election timeout.
-func (g *group) confirmedLeader(ctx context.Context) (observedMember, error) {
-	_, leader, err := g.observe(ctx)
-	if err != nil {
-		return leader, err
+// observeQuorum yields the running members that are in contact with a quorum, in the order of their responses. Each
+// status includes every membership change that was committed before the call.
+//
+// A member that counts as running may hang, for example after a SIGSTOP from a shell. The members are therefore asked
+// concurrently, and a caller that stops iterating does not wait for the remaining responses.
+func (g *group) observeQuorum(ctx context.Context) iter.Seq[observedMember] {
+	return func(yield func(observedMember) bool) {
+		running := g.running()
+		responses := make(chan *observedMember, len(running))
+		for _, m := range running {
+			go func() { responses <- g.observeIfQuorate(ctx, m) }()
+		}
+
+		for range running {
+			if m := <-responses; m != nil && !yield(*m) {
+				return
+			}
+		}
+	}
+}
+
+// observeIfQuorate returns nil if the member does not respond, or cannot complete a linearizable read.
+func (g *group) observeIfQuorate(ctx context.Context, m member) *observedMember {
+	before, err := g.observe(ctx, m, admin.StatusOptions{Quorum: true})
+	if err != nil || !before.status.Quorate {
+		return nil
 	}
 
-	status, err := g.client.Status(ctx, g.cfg.adminURL(leader.Member), admin.StatusOptions{Quorum: true})
-	if err == nil && !status.Quorate {
-		err = errNoLeader
+	// A member collects its status before the read, which may have waited for an election.
+	after, err := g.observe(ctx, m, admin.StatusOptions{})
+	if err != nil {
+		return nil
 	}
-	return leader, err
+	return &after
+}
+
+// findLeader returns the leader after a quorum has confirmed it. Its role alone proves nothing, because a leader that
+// has lost its quorum keeps the role for an election timeout.
+func (g *group) findLeader(ctx context.Context) (observedMember, error) {
+	for m := range g.observeQuorum(ctx) {
+		if m.status.Role == admin.RoleLeader {
+			return m, nil
+		}
+	}
+	return observedMember{}, errNoLeader
 }
 
 // repeat calls step until it reports done, for at most growTimeout. Errors from step are retried. repeat fails
@@ -94,13 +115,22 @@ func (g *group) repeat(
 // grow adds the missing members to the cluster. It first adds all of them as learners, and then promotes them in a
 // single joint-consensus change.
 func (g *group) grow(ctx context.Context, ended <-chan *launch.Process) error {
-	return g.repeat(ctx, ended, g.advance)
+	return g.repeat(ctx, ended, func(ctx context.Context) (bool, error) { return g.advance(ctx, g.running()) })
 }
 
-// advance performs one step of grow by requesting the next change from the leader. The leader rejects a promotion until
-// the learners have caught up. done is true once all running members are voters and serve clients.
-func (g *group) advance(ctx context.Context) (done bool, err error) {
-	members, leader, err := g.observe(ctx)
+// advance requests the next change from the leader that makes the given members voters. The leader rejects a promotion
+// until the learners have caught up. done is true once all given members are voters and serve clients.
+func (g *group) advance(ctx context.Context, wanted []member) (done bool, err error) {
+	var members []observedMember
+	for _, m := range wanted {
+		observed, err := g.observe(ctx, m, admin.StatusOptions{})
+		if err != nil {
+			return false, err
+		}
+		members = append(members, observed)
+	}
+
+	leader, err := g.findLeader(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -154,7 +184,7 @@ func (g *group) nextChange(leader admin.Status, members []observedMember) admin.
 
 // add starts a new member in the first free slot, and makes it a voter.
 func (g *group) add(ctx context.Context) error {
-	if _, err := g.confirmedLeader(ctx); err != nil {
+	if _, err := g.findLeader(ctx); err != nil {
 		return fmt.Errorf("cannot add a member: %w", err)
 	}
 
@@ -178,12 +208,16 @@ func (g *group) add(ctx context.Context) error {
 	}
 
 	g.unpromoted.Store(true)
-	if err := g.grow(ctx, nil); err != nil {
+	err := g.repeat(ctx, nil, func(ctx context.Context) (bool, error) {
+		isOther := func(m member) bool { return m.Name != name }
+		return g.advance(ctx, slices.DeleteFunc(g.running(), isOther))
+	})
+	if err != nil {
 		return err
 	}
 
-	// grow ignores the members that do not run.
-	_, leader, err := g.observe(ctx)
+	// The loop also ends if the new member no longer runs.
+	leader, err := g.findLeader(ctx)
 	if err != nil {
 		return err
 	}
@@ -224,36 +258,38 @@ func (g *group) remove(ctx context.Context, name string) error {
 
 // checkRemoval returns an error if the cluster cannot commit the member's removal, or would lose its quorum afterwards.
 func (g *group) checkRemoval(ctx context.Context, name string) error {
-	leader, err := g.confirmedLeader(ctx)
+	leader, err := g.findLeader(ctx)
 	if err != nil {
 		return err
 	}
 
-	voters, running := 0, 0
+	remaining := map[string]bool{} // the IDs of the other voters
 	for _, x := range leader.status.Membership.Members {
-		if x.Name == name || x.Suffrage == admin.SuffrageLearner {
-			continue
-		}
-
-		voters++
-		if m, err := g.find(x.Name); err == nil && m.state == page.ProcessRunning {
-			running++
+		if x.Name != name && x.Suffrage != admin.SuffrageLearner {
+			remaining[x.ID] = true
 		}
 	}
-
-	switch {
-	case voters == 0:
+	if len(remaining) == 0 {
 		return errors.New("it is the only voter")
-	case running < admin.Majority(voters):
-		return errors.New("the remaining voters would have no quorum: start the members that are down first")
 	}
-	return nil
+
+	// The leader's own check is not enough, because it counts a voter that hangs as active for an election timeout.
+	missing := admin.Majority(len(remaining))
+	for m := range g.observeQuorum(ctx) {
+		if remaining[m.status.MemberID] {
+			missing--
+		}
+		if missing == 0 {
+			return nil
+		}
+	}
+	return errors.New("the remaining voters would have no quorum: start the members that are down first")
 }
 
 // advanceRemoval performs one step of remove. It requests the member's removal, or a leadership transfer if the member
 // is the leader. done is true once a membership without the member is committed.
 func (g *group) advanceRemoval(ctx context.Context, name string) (done bool, err error) {
-	_, leader, err := g.observe(ctx)
+	leader, err := g.findLeader(ctx)
 	if err != nil {
 		return false, err
 	}
