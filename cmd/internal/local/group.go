@@ -43,11 +43,14 @@ type group struct {
 	changeRequested atomic.Bool
 	unpromoted      atomic.Bool
 
-	// writing is set while the page's write load is enabled, and writeProblem while its writes fail. written counts
-	// the writes that were attempted.
+	// writing is set while the page's write load is enabled, and writeProblem while its writes fail. gateway selects
+	// the running member that receives the writes.
 	writing      atomic.Bool
 	writeProblem atomic.Pointer[string]
-	written      atomic.Uint64
+	gateway      atomic.Uint64
+
+	// viewed is set if the page has shown the cluster since reconcile last looked for removed members.
+	viewed atomic.Bool
 
 	mu struct {
 		sync.Mutex

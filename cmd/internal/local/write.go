@@ -1,13 +1,9 @@
 package local
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -16,8 +12,6 @@ import (
 // This file implements the live page's write buttons, which send either a single write or a continuous write load.
 
 const (
-	// counterKey is the only key that the buttons write. Its value is the number of the write.
-	counterKey = "raftsman-local/counter"
 	// writeTimeout is long enough for a write to wait out an election.
 	writeTimeout = 3 * time.Second
 	// loadInterval is the interval between writes while the load is enabled. loadPause is used instead after a failed
@@ -26,8 +20,8 @@ const (
 	loadPause    = 250 * time.Millisecond
 )
 
-// write puts the counter through the JSON gateway, like an ordinary client, and describes what it has written. It uses
-// the running members round-robin.
+// write increments the counter, and describes what it has written. It keeps using one member until that member fails a
+// read, so a member that hangs delays only one write.
 func (g *group) write(ctx context.Context) (result string, err error) {
 	running := g.running()
 	switch {
@@ -38,46 +32,40 @@ func (g *group) write(ctx context.Context) (result string, err error) {
 			g.cfg.clientFlags())
 	}
 
-	n := g.written.Add(1)
-	m := running[n%uint64(len(running))]
+	first := g.gateway.Load()
+	for i := range uint64(len(running)) {
+		m := running[(first+i)%uint64(len(running))]
 
-	err = put(ctx, m.Client, counterKey, fmt.Sprint(n))
-	switch {
-	case err == nil:
-		return fmt.Sprintf("The key %s now has the value %d.", counterKey, n), nil
-	case errors.Is(err, context.DeadlineExceeded):
-		return "", fmt.Errorf("%s did not confirm the write within %v: it may still be committed", m.Name, writeTimeout)
-	case err.Error() == rpctypes.ErrUserEmpty.Error():
-		return "", errors.New("cannot write, because authentication is enabled: use raftsman put --user NAME")
+		var n uint64
+		n, err = incrementCounter(ctx, m.Client)
+		if err == nil {
+			g.gateway.Store(first + i)
+			return fmt.Sprintf("The key %s now has the value %d.", counterKey, n), nil
+		}
+
+		// After any other error the write may be committed, and a retry would count the click twice.
+		mayRetry := errors.Is(err, errCounterUnread)
+		err = explainWriteError(m.Name, err)
+		if !mayRetry {
+			break
+		}
 	}
-	return "", fmt.Errorf("write through %s: %w", m.Name, err)
+	return "", err
 }
 
-func put(ctx context.Context, address, key, value string) error {
-	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
-	defer cancel()
-
-	body, _ := json.Marshal(map[string][]byte{"key": []byte(key), "value": []byte(value)}) // cannot fail for bytes
-	url := "http://" + address + "/v3/kv/put"
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
-	if err != nil {
-		return err
+// explainWriteError converts an error of incrementCounter on the named member to a message for the page.
+func explainWriteError(name string, err error) error {
+	timedOut := errors.Is(err, context.DeadlineExceeded)
+	switch {
+	case errors.Is(err, rpctypes.ErrUserEmpty):
+		return errors.New("cannot write, because authentication is enabled: use raftsman put --user NAME")
+	case timedOut && errors.Is(err, errCounterUnread):
+		return fmt.Errorf("cannot write, because %s did not answer within %v: "+
+			"start the members that are down", name, writeTimeout)
+	case timedOut:
+		return fmt.Errorf("%s did not confirm the write within %v: it may still be committed", name, writeTimeout)
 	}
-
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return err
-	}
-	defer response.Body.Close()
-
-	text, err := io.ReadAll(response.Body)
-	if err != nil || response.StatusCode == http.StatusOK {
-		return err
-	}
-
-	refusal := struct{ Message string }{Message: response.Status}
-	_ = json.Unmarshal(text, &refusal) // if the body has no message, keep the HTTP status
-	return errors.New(refusal.Message)
+	return fmt.Errorf("write through %s: %w", name, err)
 }
 
 // runLoad writes the counter continuously while the load is enabled, until ctx is done.
