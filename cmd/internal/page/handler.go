@@ -112,6 +112,11 @@ func (s *Server) runCommand(ctx context.Context, w http.ResponseWriter, r *http.
 		return
 	}
 
+	// The leader traces an entry only within a few seconds after a poll, and a paused page has not polled.
+	if command.Action == ActionWrite {
+		s.monitor.nextView(r.Context())
+	}
+
 	result, err := s.cfg.Controls(ctx, command)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusConflict)
