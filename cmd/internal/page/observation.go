@@ -38,6 +38,8 @@ type report struct {
 	activity admin.Activity // the last successful response
 	received time.Time      // when activity was received; zero before the first response
 	err      error          // the error from the last request
+	// hasLeft is set if the Source has omitted the member since its last response, which is then no longer current.
+	hasLeft bool
 	// events are kept across restarts of the member. Their times are converted to this machine's clock.
 	events []admin.Event
 	// sampled is the time of the member's last sample. resumed lists the samples that followed a gap, in which the
@@ -79,6 +81,12 @@ func (o *observation) setCluster(cluster Cluster, err error) {
 			o.reports[member.Name] = &report{}
 		}
 	}
+
+	for name, r := range o.reports {
+		if !slices.ContainsFunc(cluster.Members, func(m Member) bool { return m.Name == name }) {
+			r.hasLeft = true
+		}
+	}
 }
 
 // add merges a member's response into the observation.
@@ -96,6 +104,7 @@ func (o *observation) add(a answer) {
 
 	r.activity = a.activity
 	r.received = a.received
+	r.hasLeft = false
 	if a.activity.Status.Role == admin.RoleLeader {
 		o.archives = a.activity.Status.Archive != nil
 	}

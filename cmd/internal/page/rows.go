@@ -151,11 +151,13 @@ func (p *currentState) describeAnswering(m *memberState) (level, string) {
 // describeSilent returns the level and the note for a member that does not respond to the page. That need not be
 // critical, because the member may work while only the page cannot reach it.
 func (p *currentState) describeSilent(m *memberState, id string) (level, string) {
+	isStarting := m.Process == ProcessRunning && p.leader != nil && id == ""
+
 	switch {
 	case m.isHalted():
 		return levelCritical, m.Problem
-	// The page's first request is still in flight.
-	case m.URL != "" && m.received.IsZero() && m.err == nil:
+	// The page's first request is still in flight, or the process of a new member is starting.
+	case m.URL != "" && m.received.IsZero() && (m.err == nil || isStarting):
 		return levelUnknown, cmp.Or(m.Problem, "has not answered yet")
 	case p.isUp(id):
 		return levelUnknown, "is up, but this page cannot reach it: " + m.noAnswerReason()

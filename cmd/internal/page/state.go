@@ -46,7 +46,7 @@ func newCurrentState(o *observation, now time.Time) *currentState {
 		}
 
 		r := o.reports[member.Name]
-		isRecent := r.err == nil && now.Sub(r.received) < answerLifetime
+		isRecent := r.err == nil && !r.hasLeft && now.Sub(r.received) < answerLifetime
 		p.members = append(p.members, memberState{Member: member, report: r, answers: isRecent && !member.isHalted()})
 
 		if reported := r.activity.Status.Membership; reported != nil && reported.Index > p.membership.Index {
@@ -59,8 +59,23 @@ func newCurrentState(o *observation, now time.Time) *currentState {
 		p.membership = *p.leader.status().Membership // a follower's membership may never have been committed
 	}
 
+	p.hideFormerMembers()
 	p.verdict = p.observedMembers().Verdict()
 	return p
+}
+
+// hideFormerMembers hides the last response of each silent member whose ID is not in the membership. Reports are kept
+// by name, and a new member may have taken the name of a removed member.
+func (p *currentState) hideFormerMembers() {
+	for i := range p.members {
+		m := &p.members[i]
+		isSame := func(x admin.Member) bool { return x.ID == m.status().MemberID }
+		isOutside := len(p.membership.Members) > 0 && !slices.ContainsFunc(p.membership.Members, isSame)
+
+		if isOutside && !m.answers {
+			m.report = &report{err: m.err}
+		}
+	}
 }
 
 // observedMembers returns the input for the quorum verdict. The page sends no linearizable reads that would prove a

@@ -417,3 +417,65 @@ func TestNewClusterUnderTheSameNames(t *testing.T) {
 		t.Errorf("Trace.Term = %d, want 5", got)
 	}
 }
+
+// Member c is removed, and a new member takes its name. Until that member responds, its row must have no figures.
+func TestNewMemberUnderAnOldName(t *testing.T) {
+	tests := map[string]struct {
+		members []admin.Member
+		// isOmitted is set if the page polls while no member has the name. Otherwise the page is paused.
+		isOmitted bool
+	}{
+		"the new member has not been added yet": {members: voters("a", "b")},
+		"the page has seen the old member go":   {members: voters("a", "b"), isOmitted: true},
+		"the new member has replaced the old": {
+			members: append(voters("a", "b"), admin.Member{ID: "C2", Name: "c", Suffrage: admin.SuffrageLearner}),
+		},
+	}
+
+	for name, test := range tests {
+		t.Run(name, func(t *testing.T) {
+			w := newFakeCluster("a", "b", "c")
+			w.status("c").Applied = 40
+			w.status("c").Disk = &admin.Disk{SizeBytes: 1 << 30}
+			o := w.observe()
+
+			if test.isOmitted {
+				o.setCluster(Cluster{Members: w.cluster.Members[:2]}, nil)
+			} else {
+				w.now = w.now.Add(time.Minute)
+			}
+			o.setCluster(w.cluster, nil)
+			w.status("a").Membership = &admin.Membership{Index: 2, Committed: true, Members: test.members}
+			o.add(answer{name: "a", activity: *w.answers["a"], received: w.now})
+
+			got := newView(o, false, w.now).Members[2]
+			want := row{
+				Name:  "c",
+				Role:  "silent",
+				Level: levelUnknown,
+				Note:  "has not answered yet",
+				Stale: true,
+			}
+			if got != want {
+				t.Errorf("row = %+v, want %+v", got, want)
+			}
+		})
+	}
+}
+
+// A process that has just started refuses connections. That is a fault only if it belongs to the cluster already.
+func TestStartingProcess(t *testing.T) {
+	w := newFakeCluster("a", "b", "c")
+	w.cluster.Members[2].Process = ProcessRunning
+	w.cluster.Members = append(w.cluster.Members, Member{Name: "d", URL: "http://d", Process: ProcessRunning})
+	w.cutOff("c")
+	w.hideFromPage("c")
+
+	rows := w.view().Members
+	if got, want := rows[2].Note, "connection refused"; got != want {
+		t.Errorf("the voter c: Note = %q, want %q", got, want)
+	}
+	if got, want := rows[3].Note, "has not answered yet"; got != want {
+		t.Errorf("the new member d: Note = %q, want %q", got, want)
+	}
+}
