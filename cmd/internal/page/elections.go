@@ -239,9 +239,49 @@ func timeoutCause(o *observation, name string, timeout admin.Event) string {
 	case ok && !stepDown.Time.After(timeout.Time):
 		return stepDownText(leader, stepDown)
 	case timeout.Peer != "":
-		return silenceText(name, timeout)
+		return cmp.Or(handoverCause(o, timeout.Peer, timeout.Term, timeout), silenceText(name, timeout))
 	}
 	return ""
+}
+
+// handoverCause explains why a leader was lost on purpose before event, which is a timeout or the leader's step-down.
+// It returns "" unless the leader was removed, or has asked another member to campaign in the term next.
+//
+// The other members can time out in both cases: a removed leader exits at once, and the election after a transfer may
+// be slow. The evidence comes from their events, because the page may not have reached the old leader in time.
+func handoverCause(o *observation, leader string, next uint64, event admin.Event) string {
+	isTransfer := func(e admin.Event) bool {
+		return e.Kind == admin.EventCampaign && e.Term == next && e.Peer == leader
+	}
+
+	switch {
+	case o.hasEvent(isTransfer):
+		return transferCause(o, leader, next-1)
+	case o.wasRemovedBefore(leader, event):
+		return "The leader " + leader + " was removed from the cluster."
+	}
+	return ""
+}
+
+// wasRemovedBefore reports whether the named member was removed before the event, and at most electionSpan before the
+// silence that the event describes. An earlier removal concerns a former member with the same name.
+func (o *observation) wasRemovedBefore(name string, event admin.Event) bool {
+	hasName := func(m admin.Member) bool { return m.Name == name }
+	return o.hasEvent(func(e admin.Event) bool {
+		age := event.Time.Sub(e.Time)
+		isRecent := age >= 0 && age < event.Silence+electionSpan
+		return isRecent && slices.ContainsFunc(e.Previous, hasName) && !slices.ContainsFunc(e.Members, hasName)
+	})
+}
+
+// hasEvent reports whether any member has reported an event that satisfies condition.
+func (o *observation) hasEvent(condition func(admin.Event) bool) bool {
+	for _, r := range o.reports {
+		if slices.ContainsFunc(r.events, condition) {
+			return true
+		}
+	}
+	return false
 }
 
 func stepDownText(leader string, stepDown admin.Event) string {

@@ -44,6 +44,13 @@ func stepDown(term uint64, reason string) admin.Event {
 	return admin.Event{Kind: admin.EventStepDown, Term: term, Reason: reason}
 }
 
+// removal returns the event that the named member was removed from a, b and c.
+func removal(name string) admin.Event {
+	all := voters("a", "b", "c")
+	others := slices.DeleteFunc(slices.Clone(all), func(m admin.Member) bool { return m.Name == name })
+	return admin.Event{Kind: admin.EventMembership, Index: 9, Previous: all, Members: others}
+}
+
 // In each case, a has won the election in term 5, and the page must explain why that election took place.
 func TestCauseOfAnElection(t *testing.T) {
 	tests := map[string]struct {
@@ -88,6 +95,22 @@ func TestCauseOfAnElection(t *testing.T) {
 				w.addElectionOfA(10, "b")
 			},
 			wantCause: "The leader b transferred its leadership (requested).",
+		},
+		"the first election after a transfer timed out": {
+			addEvents: func(w *fakeCluster) {
+				w.addEvents("a", 12, following("b", 3), admin.Event{Kind: admin.EventCampaign, Term: 4, Peer: "b"})
+				w.addEvents("a", 10, timeout("b", 4))
+				w.addElectionOfA(10, "")
+			},
+			wantCause: "The leader b transferred its leadership.",
+		},
+		"the old leader removed itself and exited": {
+			addEvents: func(w *fakeCluster) {
+				w.addEvents("a", 12, following("b", 4), removal("b"))
+				w.addEvents("a", 10, timeout("b", 4))
+				w.addElectionOfA(10, "")
+			},
+			wantCause: "The leader b was removed from the cluster.",
 		},
 		"only a follower reports the election": {
 			addEvents: func(w *fakeCluster) {
@@ -241,5 +264,81 @@ func TestTimeline(t *testing.T) {
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("timeline:\n%q\nwant:\n%q", got, want)
+	}
+}
+
+// The timeouts and step-downs that a removal or a transfer causes are no faults. Those that are close to one still are.
+func TestWarningsAroundPlannedChanges(t *testing.T) {
+	transfer := admin.Event{Kind: admin.EventCampaign, Term: 5, Peer: "b"}
+
+	tests := map[string]struct {
+		addEvents func(*fakeCluster)
+		want      []string
+	}{
+		"a removed member gets no more heartbeats": {
+			addEvents: func(w *fakeCluster) {
+				w.addEvents("a", 10, removal("b"))
+				w.addEvents("b", 9, timeout("a", 5))
+			},
+		},
+		"the election after a transfer is slow": {
+			addEvents: func(w *fakeCluster) {
+				w.addEvents("a", 10, transfer)
+				w.addEvents("b", 10, stepDown(4, "a campaigns in a higher term"))
+				w.addEvents("c", 9, timeout("b", 5))
+				w.addEvents("a", 5, admin.Event{Kind: admin.EventElected, Term: 5})
+			},
+		},
+		"a leader has removed itself, and has no successor yet": {
+			addEvents: func(w *fakeCluster) {
+				w.addEvents("b", 10, removal("b"), stepDown(4, "removed from the membership"))
+				w.addEvents("c", 9, timeout("b", 4))
+			},
+		},
+		"a member is removed after it was cut off": {
+			addEvents: func(w *fakeCluster) {
+				w.addEvents("b", 10, timeout("a", 5))
+				w.addEvents("a", 9, removal("b"))
+			},
+			want: []string{"The leader a fell silent: b received nothing from it for 1.2 s."},
+		},
+		"another member is removed": {
+			addEvents: func(w *fakeCluster) {
+				w.addEvents("a", 10, removal("c"))
+				w.addEvents("b", 9, timeout("a", 5))
+			},
+			want: []string{"The leader a fell silent: b received nothing from it for 1.2 s."},
+		},
+		"a former member with the same name was removed": {
+			addEvents: func(w *fakeCluster) {
+				w.addEvents("a", 60, removal("b"))
+				w.addEvents("b", 9, timeout("a", 5))
+			},
+			want: []string{"The leader a fell silent: b received nothing from it for 1.2 s."},
+		},
+		"the leader fails after an earlier transfer": {
+			addEvents: func(w *fakeCluster) {
+				w.addEvents("a", 60, transfer)
+				w.addEvents("c", 9, timeout("b", 6))
+			},
+			want: []string{"The leader b fell silent: c received nothing from it for 1.2 s."},
+		},
+	}
+
+	for name, test := range tests {
+		t.Run(name, func(t *testing.T) {
+			w := newFakeCluster("a", "b", "c")
+			test.addEvents(w)
+
+			var got []string
+			for _, entry := range w.view().Timeline {
+				if entry.Warning {
+					got = append(got, entry.Text)
+				}
+			}
+			if !slices.Equal(got, test.want) {
+				t.Errorf("warnings = %q, want %q", got, test.want)
+			}
+		})
 	}
 }

@@ -43,7 +43,7 @@ func newTimeline(o *observation, elections []election, now time.Time) []entry {
 	}
 
 	for _, name := range o.reporters() {
-		entries = append(entries, memberEntries(name, o.reports[name].events, elections)...)
+		entries = append(entries, memberEntries(o, name, elections)...)
 	}
 
 	for _, op := range o.cluster.Operations {
@@ -57,9 +57,9 @@ func newTimeline(o *observation, elections []election, now time.Time) []entry {
 
 // memberEntries returns entries for the times the member started, stepped down or lost its leader. The last two are
 // omitted if an election followed within electionSpan, because the election's entry already gives the cause.
-func memberEntries(name string, events []admin.Event, elections []election) []entry {
+func memberEntries(o *observation, name string, elections []election) []entry {
 	var entries []entry
-	for _, event := range events {
+	for _, event := range o.reports[name].events {
 		followsEvent := func(e election) bool { return e.Term > event.Term && e.Time.Sub(event.Time) < electionSpan }
 		next := entry{Time: event.Time, Kind: entryMember, Warning: true}
 
@@ -69,7 +69,8 @@ func memberEntries(name string, events []admin.Event, elections []election) []en
 			next.Warning = false
 		case event.Kind == admin.EventStepDown && !slices.ContainsFunc(elections, followsEvent):
 			next.Text = stepDownText(name, event)
-		case event.Kind == admin.EventTimeout && event.Peer != "" && !slices.ContainsFunc(elections, followsEvent):
+			next.Warning = handoverCause(o, name, event.Term+1, event) == ""
+		case isLossOfLeader(o, name, event) && !slices.ContainsFunc(elections, followsEvent):
 			next.Text = silenceText(name, event)
 		default:
 			continue
@@ -77,6 +78,15 @@ func memberEntries(name string, events []admin.Event, elections []election) []en
 		entries = append(entries, next)
 	}
 	return entries
+}
+
+// isLossOfLeader reports whether the event shows that the named member has lost its leader through a fault. A removed
+// member also times out, because the leader no longer sends it heartbeats.
+func isLossOfLeader(o *observation, name string, event admin.Event) bool {
+	if event.Kind != admin.EventTimeout || event.Peer == "" {
+		return false
+	}
+	return !o.wasRemovedBefore(name, event) && handoverCause(o, event.Peer, event.Term, event) == ""
 }
 
 // membershipEntries returns one entry for each membership change. Every voter reports the same change, so the earliest
