@@ -55,7 +55,7 @@ function row(member, scale, hasControls, now) {
 }
 
 function place({ clientURL, node, zone }) {
-  return [clientURL, node, zone].filter(Boolean).map((name) => html("small", { class: "place", title: name }, name));
+  return [clientURL, node, zone].filter(Boolean).map((name) => html("small", {}, name));
 }
 
 function role(member, now) {
