@@ -182,5 +182,12 @@ func (b *browser) checkAccessibility(state string) {
 		if evaluate[bool](b, overflows) {
 			b.t.Errorf("%s, %v: the content is wider than the window or its card", state, screen)
 		}
+
+		const cutOff = `[...document.querySelectorAll("#members small")]
+			.filter((element) => element.scrollWidth > element.clientWidth)
+			.map((element) => element.textContent)`
+		if texts := evaluate[[]string](b, cutOff); len(texts) > 0 {
+			b.t.Errorf("%s, %v: these texts are cut off: %q", state, screen, texts)
+		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -116,16 +117,38 @@ func (c *cluster) client() *clientv3.Client {
 	return client
 }
 
+// moveLeader transfers the leadership between two of the first three members.
+func (c *cluster) moveLeader(from, to string) {
+	c.t.Helper()
+	target, err := c.status(to)
+	must(c.t, err)
+	id, err := strconv.ParseUint(target.MemberID, 16, 64)
+	must(c.t, err)
+
+	client := c.client()
+	client.SetEndpoints(c.member(from).Client)
+	eventually(c.t, "the transfer to "+to, func(ctx context.Context) error {
+		_, err := client.MoveLeader(ctx, id)
+		return err
+	})
+}
+
+// member returns the addresses of the named member.
+func (c *cluster) member(name string) launch.Member {
+	c.t.Helper()
+	i := slices.IndexFunc(c.layout, func(m launch.Member) bool { return m.Name == name })
+	if i < 0 {
+		c.t.Fatalf("%q is not the name of a member", name)
+	}
+	return c.layout[i]
+}
+
 // status asks a member itself, without the page.
 func (c *cluster) status(name string) (admin.Status, error) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), 5*time.Second)
 	defer cancel()
 
-	number, err := strconv.Atoi(strings.TrimPrefix(name, "m"))
-	if err != nil {
-		return admin.Status{}, fmt.Errorf("%q is not the name of a member", name)
-	}
-	return admin.Client{}.Status(ctx, "http://"+c.layout[number].Metrics, admin.StatusOptions{})
+	return admin.Client{}.Status(ctx, "http://"+c.member(name).Metrics, admin.StatusOptions{})
 }
 
 // secretKey is the key of the load. The page must not show it.

@@ -1,7 +1,10 @@
 package page
 
 import (
+	"context"
+	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -125,6 +128,163 @@ func TestAddAndRemove(t *testing.T) {
 	b.await(rowOf(old), "^$")
 	b.await("#figures", "Voters up 3 of 3")
 	b.await("#verdict", survivesOne)
+}
+
+// recordWarnings collects every warning that the timeline shows from now on, even if the warning goes away again.
+const recordWarnings = `window.warnings = new Set();
+new MutationObserver(() => {
+	for (const entry of document.querySelectorAll("#timeline [data-level=warning]")) {
+		warnings.add(entry.innerText);
+	}
+}).observe(document.getElementById("timeline"), { subtree: true, childList: true, attributes: true });
+true`
+
+// Removing the leader is no fault, whether the page transfers the leadership first, or the leader removes itself.
+func TestRemoveTheLeader(t *testing.T) {
+	c := startCluster(t, "--members=4")
+	c.startLoad()
+	b := openBrowser(t, c.pageURL)
+	b.await("#figures", "Voters up 4 of 4")
+	evaluate[bool](b, recordWarnings)
+
+	for _, remove := range []func(string){b.remove, c.removeWithClient} {
+		old := b.leader()
+		remove(old)
+		b.await(rowOf(old), "^$")
+		b.await("#election", "^The leader "+old+" (transferred its leadership|stepped down: removed|was removed)"+
+			".* is the leader")
+	}
+
+	b.await("#figures", "Voters up 2 of 2")
+	if warnings := evaluate[[]string](b, "[...warnings]"); len(warnings) > 0 {
+		t.Errorf("the timeline has shown the warnings %q, want none", warnings)
+	}
+}
+
+// A restart resumes the cluster as the page has left it.
+func TestShrinkAndRestart(t *testing.T) {
+	c := startCluster(t, "--data-dir="+t.TempDir(), "--open-browser")
+	b := openBrowser(t, c.pageURL)
+	for _, name := range []string{"m0", "m2"} {
+		b.remove(name)
+		b.await(rowOf(name), "^$")
+		b.await("#command-status", "is removed")
+	}
+
+	c.process.Stop()
+	c.start()
+	b.do(chromedp.Navigate(c.pageURL))
+	b.await("#figures", "^Leader m1.* Voters up 1 of 1")
+	if rows := evaluate[int](b, `document.querySelectorAll("#members tbody tr").length`); rows != 1 {
+		t.Errorf("the page shows %d members, want 1", rows)
+	}
+}
+
+// The write buttons count on from the stored value, whoever has written it.
+func TestCounterContinues(t *testing.T) {
+	const key = "raftsman-local/counter"
+	c := startCluster(t, "--members=1", "--data-dir="+t.TempDir(), "--open-browser")
+	b := openBrowser(t, c.pageURL)
+	write := func(want int) {
+		t.Helper()
+		b.click("Write a key")
+		b.await("#command-status", fmt.Sprintf(`^The key %s now has the value %d\.$`, key, want))
+	}
+	write(1)
+	write(2)
+
+	c.process.Stop()
+	c.start()
+	b.do(chromedp.Navigate(c.pageURL))
+	write(3)
+
+	client := c.client()
+	_, err := client.Put(t.Context(), key, "41\n")
+	must(t, err)
+	write(42)
+
+	// Concurrent writes neither repeat a number nor skip one.
+	const writeTenTimes = `Promise.all(Array.from({ length: 10 }, async () =>
+		(await fetch("commands", { method: "POST", body: '{"action":"write"}' })).ok))`
+	if results := evaluate[[]bool](b, writeTenTimes); slices.Contains(results, false) {
+		t.Errorf("the concurrent writes have succeeded as follows: %v, want all", results)
+	}
+	write(53)
+
+	_, err = client.Put(t.Context(), key, "many")
+	must(t, err)
+	b.click("Write a key")
+	b.await("#command-error", "is not a counter: delete the key")
+
+	_, err = client.Delete(t.Context(), key)
+	must(t, err)
+	write(1)
+}
+
+// delayViews holds back the page's requests for views until its next command has finished. A busy browser can cause the
+// same order.
+const delayViews = `{
+	const send = window.fetch;
+	const finished = Promise.withResolvers();
+	window.fetch = (path, options) => path === "commands"
+		? send(path, options).finally(finished.resolve)
+		: finished.promise.then(() => send(path, options));
+}
+true`
+
+func TestWriteAfterAPause(t *testing.T) {
+	c := startCluster(t, "--members=1")
+	b := openBrowser(t, c.pageURL)
+	b.click("Write a key")
+	b.await("#trace", "^Committed after")
+	b.click("Pause")
+	b.await("#connection", "^As of")
+
+	// The leader forgets the page's last request for a trace after 3 s. It takes one sample per second.
+	var options admin.ActivityOptions
+	var activity admin.Activity
+	samples := 0
+	eventually(t, "the request for a trace has expired", func(ctx context.Context) (err error) {
+		if activity, err = (admin.Client{}).Activity(ctx, "http://"+c.member("m0").Metrics, options); err != nil {
+			return err
+		}
+		if options.After != "" {
+			samples += len(activity.Samples)
+		}
+		options.After = activity.Cursor
+
+		if samples < 5 {
+			return fmt.Errorf("after %d samples", samples)
+		}
+		return nil
+	})
+
+	evaluate[bool](b, delayViews)
+	b.click("Write a key")
+	b.await("#command-status", "now has the value 2")
+	b.await("#trace-caption", fmt.Sprintf("^entry %d ", activity.Status.Last+1))
+}
+
+// In the narrowest window, each client URL is shown in full and on one line.
+func TestNarrowWindow(t *testing.T) {
+	c := startCluster(t, "--members=1")
+	b := openBrowser(t, c.pageURL)
+	b.setScreen(narrow, "light")
+	b.await(rowOf("m0"), "http://"+c.member("m0").Client)
+
+	const measureURL = `{
+		const element = document.querySelector("#members th small");
+		const text = document.createRange();
+		text.selectNodeContents(element);
+		({ lines: text.getClientRects().length, hidden: element.scrollWidth - element.clientWidth });
+	}`
+	url := evaluate[struct{ Lines, Hidden int }](b, measureURL)
+	if url.Hidden > 0 {
+		t.Errorf("%d pixels of the URL are cut off", url.Hidden)
+	}
+	if url.Lines != 1 {
+		t.Errorf("the URL has %d lines, want 1", url.Lines)
+	}
 }
 
 // TestLostQuorum: the page never says that a cluster serves which does not, even after it has lost its own server.

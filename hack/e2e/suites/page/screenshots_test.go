@@ -45,6 +45,9 @@ func TestScreenshots(t *testing.T) {
 	b.shoot("medium", "body")
 
 	b.setScreen(phone, "light")
+	b.shoot("phone", "body")
+
+	b.setScreen(narrow, "light")
 	b.shoot("narrow", "body")
 
 	b.setScreen(wide, "dark")

@@ -2,7 +2,9 @@ package page
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"strconv"
 	"syscall"
@@ -40,19 +42,29 @@ func TestRemovalByAnotherClient(t *testing.T) {
 	c := startCluster(t, "--data-dir="+dataDir, "--open-browser")
 	b := openBrowser(t, c.pageURL)
 
-	// m3 is running when it is removed, whereas m4 learns of its removal only at the next start.
-	for voters := 4; voters <= 5; voters++ {
+	for voters := 4; voters <= 6; voters++ {
 		b.click("Add a member")
 		b.await("#figures", fmt.Sprintf("Voters up %d of %[1]d", voters))
 		b.await("#command-status", "is a voter")
 	}
+
+	// m4 is killed and m5 hangs, so only m3 learns of its removal.
 	b.click("Kill m4")
 	b.await(rowOf("m4"), "Stopped")
-	c.removeWithClient("m4")
-	c.removeWithClient("m3")
-	b.await(rowOf("m3"), "^$")
+	hanging := b.pid("m5")
+	must(t, syscall.Kill(hanging, syscall.SIGSTOP))
 
+	for _, name := range []string{"m4", "m5", "m3"} {
+		c.removeWithClient(name)
+		b.await(rowOf(name), "^$")
+	}
+	if err := syscall.Kill(hanging, 0); !errors.Is(err, syscall.ESRCH) {
+		t.Errorf("a signal to the process of m5: error = %v, want ESRCH", err)
+	}
+
+	// With its data in place, as if no page had been open, m4 learns of its removal at the next start.
 	c.process.Stop()
+	must(t, os.Rename(keptData(t, dataDir, "m4"), filepath.Join(dataDir, "m4")))
 	c.start()
 	b.do(chromedp.Navigate(c.pageURL))
 	b.await("#verdict", survivesOne)
@@ -60,9 +72,56 @@ func TestRemovalByAnotherClient(t *testing.T) {
 
 	b.click("Add a member")
 	b.await("#figures", "Voters up 4 of 4")
-	if kept, err := filepath.Glob(filepath.Join(dataDir, "removed-*", "m3")); len(kept) != 1 {
-		t.Errorf("the data of the removed m3 is in %v (%v), want one directory", kept, err)
+	keptData(t, dataDir, "m3")
+}
+
+// keptData returns the directory to which the data of a removed member was moved. The test fails if there is none.
+func keptData(t *testing.T, dataDir, name string) string {
+	t.Helper()
+	kept, err := filepath.Glob(filepath.Join(dataDir, "removed-*", name))
+	if len(kept) != 1 {
+		t.Fatalf("the data of the removed %s is in %v (%v), want one directory", name, kept, err)
 	}
+	return kept[0]
+}
+
+// pid returns the process ID that a member's row shows.
+func (b *browser) pid(name string) int {
+	b.t.Helper()
+	pid, err := strconv.Atoi(b.await(rowOf(name), `PID (\d+)`)[1])
+	must(b.t, err)
+	return pid
+}
+
+// A follower that is stopped from a shell still counts as running. The other two members have a quorum.
+func TestFollowerStoppedFromAShell(t *testing.T) {
+	c := startCluster(t)
+	b := openBrowser(t, c.pageURL)
+	b.await("#verdict", survivesOne)
+
+	// The writes go to m0 first.
+	if b.leader() == "m0" {
+		c.moveLeader("m0", "m1")
+		b.await("#figures", "^Leader m1")
+	}
+	must(t, syscall.Kill(b.pid("m0"), syscall.SIGSTOP))
+
+	b.remove("m2")
+	b.await("#command-error", "^cannot remove m2: the remaining voters would have no quorum")
+
+	for n := 1; n <= 3; n++ {
+		b.click("Write a key")
+		b.await("#command-status", fmt.Sprintf(`now has the value %d\.$`, n))
+	}
+
+	b.click("Add a member")
+	b.await("#command-status", "is a voter")
+	b.await("#figures", "Voters up 3 of 4")
+
+	b.remove("m0")
+	b.await("#command-status", "is removed")
+	b.await(rowOf("m0"), "^$")
+	b.await("#verdict", survivesOne)
 }
 
 // killWhileJoining sends the command to add a member, and kills m3 as soon as it exists. The member has then barely
@@ -92,6 +151,22 @@ func TestKillBeforePromotion(t *testing.T) {
 	b.await("#figures", "Voters up 4 of 4")
 }
 
+func TestNameOfARemovedMember(t *testing.T) {
+	c := startCluster(t, "--members=4")
+	b := openBrowser(t, c.pageURL)
+	b.await(rowOf("m3"), `applied \d+ .* free`)
+	b.remove("m3")
+	b.await("#command-status", "is removed")
+
+	if !evaluate[bool](b, killWhileJoining) {
+		t.Fatal("m3 could not be killed")
+	}
+	b.await(rowOf("m3"), "Stopped – applied – committed – held – (as last known )?– – Start")
+
+	b.click("Start m3")
+	b.await(rowOf("m3"), `Follower \d+ applied \d+ .* free`)
+}
+
 func TestFrozenFollowers(t *testing.T) {
 	c := startCluster(t, "--", "--election-timeout=3000", "--heartbeat-interval=300")
 	b := openBrowser(t, c.pageURL)
@@ -100,10 +175,7 @@ func TestFrozenFollowers(t *testing.T) {
 
 	var pids []int
 	for _, name := range []string{first, second} {
-		pid, err := strconv.Atoi(b.await(rowOf(name), `PID (\d+)`)[1])
-		must(t, err)
-		pids = append(pids, pid)
-
+		pids = append(pids, b.pid(name))
 		b.click("Freeze " + name)
 		b.await(rowOf(name), "Frozen")
 	}
