@@ -3,6 +3,8 @@ package main
 import (
 	"fmt"
 	"os"
+	"os/signal"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -23,6 +25,10 @@ remove members.
 
 By default, the data is temporary and the page opens in your browser. With --data-dir, the first run
 creates the cluster and later runs resume it, and the URL of the page is printed instead of opened.
+A resumed cluster keeps its members, unless you pass --members with a larger number.
+
+For tests, use --members 1 --base-port 0, which chooses free ports and opens no browser. Once the
+cluster serves clients, the command prints the line "endpoints: URL,URL,...".
 
 Member i uses four consecutive ports starting at base-port + 10*i: client, peer, metrics and admin.
 The peer and admin ports use TLS, with certificates in DIR/tls. The client and metrics ports use
@@ -42,10 +48,15 @@ plain text. Flags after -- are passed to every member.`,
 			}
 			cfg.Binary = binary
 			cfg.Args = args
+			cfg.KeepSize = !cmd.Flags().Changed("members")
 			cfg.Out = cmd.OutOrStdout()
 			if !cmd.Flags().Changed("open-browser") {
-				cfg.OpenBrowser = cfg.DataDir == ""
+				cfg.OpenBrowser = cfg.DataDir == "" && cfg.BasePort != 0
 			}
+
+			// A script may stop reading once it has the endpoints. By default, the next line of output would then kill
+			// this process before it has deleted the temporary data. signal.Ignore would also affect the members.
+			signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 
 			ctx, stop := process.UntilSignal(cmd.Context())
 			defer stop()
@@ -54,12 +65,13 @@ plain text. Flags after -- are passed to every member.`,
 	}
 
 	f := cmd.Flags()
-	f.IntVar(&cfg.Members, "members", 3, "number of members")
+	f.IntVar(&cfg.Members, "members", 3, "number of members of a new cluster, or to which an existing cluster grows")
 	f.StringVar(&cfg.DataDir, "data-dir", "",
 		"directory for the members' data and logs (default: a temporary directory)")
-	f.IntVar(&cfg.BasePort, "base-port", 2379, "client port of the first member")
+	f.IntVar(&cfg.BasePort, "base-port", 2379, "client port of the first member, or 0 to choose free ports")
 	f.BoolVar(&cfg.Plain, "plain", false, "disable TLS on the peer and admin ports")
 	f.IntVar(&cfg.PagePort, "page-port", 0, "port of the live page on 127.0.0.1 (default: any free port)")
-	f.BoolVar(&cfg.OpenBrowser, "open-browser", false, "open the live page (default: only without --data-dir)")
+	f.BoolVar(&cfg.OpenBrowser, "open-browser", false,
+		"open the live page (default: only without --data-dir, and with a fixed base port)")
 	return cmd
 }

@@ -112,8 +112,7 @@ type Config struct {
 	ElectionTimeout, HeartbeatInterval time.Duration
 	// KeepEntries is the number of applied entries that the log keeps for lagging followers. The default is 10,000.
 	KeepEntries uint64
-	// SegmentBytes is the size of a log segment. It has no flag. The default is 1/64 of the volume, between 1 and 64
-	// MiB.
+	// SegmentBytes is the size of a log segment. The default is 1/64 of the volume, between 1 and 64 MiB.
 	SegmentBytes int64
 	// SnapshotBytesPerSecond limits the total rate at which this member sends snapshots, and must be at least 1 MiB. A
 	// limit leaves more disk and network throughput for clients, but the receiver may never catch up if clients write
@@ -244,6 +243,8 @@ func (c *Config) validateReplication() error {
 	case c.ElectionTimeout < 3*c.HeartbeatInterval || c.ElectionTimeout > time.Minute:
 		return fmt.Errorf("--election-timeout is %v: it must be at least three heartbeat intervals (%v) and at most 1m",
 			c.ElectionTimeout, 3*c.HeartbeatInterval)
+	case c.BootstrapDelay < 0:
+		return fmt.Errorf("--bootstrap-delay is %v: it must not be negative", c.BootstrapDelay)
 	case c.SnapshotBytesPerSecond != 0 && c.SnapshotBytesPerSecond < 1<<20:
 		return fmt.Errorf("--snapshot-bytes-per-second is %d: it must be at least %d, or 0 for no limit",
 			c.SnapshotBytesPerSecond, 1<<20)

@@ -3,8 +3,8 @@ package local
 import (
 	"fmt"
 	"io"
-	"net"
 	"os"
+	"slices"
 	"strings"
 
 	"raftsman.dev/cmd/raftsman/launch"
@@ -18,11 +18,14 @@ type Config struct {
 	// Members is the number of members, from 1 to 9. If DataDir contains more member directories than that, all of them
 	// are started.
 	Members int
+	// KeepSize makes Members apply only to a new cluster. An existing cluster then resumes with the members that it
+	// has.
+	KeepSize bool
 	// DataDir holds a directory and a log file for each member. If it is empty, Run uses a temporary directory, and
 	// deletes it at the end.
 	DataDir string
 	// BasePort is the client port of member 0. Its peer, metrics and admin ports are the next three, and each further
-	// member's ports are 10 higher.
+	// member's ports are 10 higher. 0 chooses free ports.
 	BasePort int
 	// Plain makes the peer and admin ports use plain text. Otherwise they use certificates that Run creates in DataDir.
 	Plain bool
@@ -39,9 +42,11 @@ func (c *Config) Validate() error {
 	switch {
 	case c.Members < 1 || c.Members > maxMembers:
 		return fmt.Errorf("--members is %d: it must be 1 to %d", c.Members, maxMembers)
-	case c.BasePort < 1024 || c.BasePort+launch.PortsPerMember*c.Members > 65536:
-		return fmt.Errorf("--base-port is %d: it must be at least 1024, with %d free ports starting at that port",
-			c.BasePort, launch.PortsPerMember*c.Members)
+	case c.BasePort != 0 && (c.BasePort < 1024 || c.BasePort+launch.PortsPerMember*c.Members > 65536):
+		return fmt.Errorf("--base-port is %d: it must be at least 1024, with %d free ports starting at that port, "+
+			"or 0 to choose free ports", c.BasePort, launch.PortsPerMember*c.Members)
+	case c.PagePort < 0 || c.PagePort > 65535:
+		return fmt.Errorf("--page-port is %d: it must be 1 to 65535, or 0 to choose a free port", c.PagePort)
 	}
 
 	reserved := []string{
@@ -77,16 +82,20 @@ func (c *Config) flag(name string) string {
 	return ""
 }
 
-// clientFlags returns the flags with which a client command connects to the members. Without --trusted-ca-file, they
-// trust the server certificate directly. With that flag, they contain placeholders for a client certificate, because
-// the server certificate may not allow client authentication.
-func (c *Config) clientFlags() string {
+// endpoints returns the members' client URLs, separated by commas.
+func (c *Config) endpoints() string {
 	var urls []string
 	for _, m := range c.initialMembers() {
 		urls = append(urls, c.clientScheme()+"://"+m.Client)
 	}
+	return strings.Join(urls, ",")
+}
 
-	flags := "--endpoints=" + strings.Join(urls, ",")
+// clientFlags returns the flags with which a client command connects to the members. Without --trusted-ca-file, they
+// trust the server certificate directly. With that flag, they contain placeholders for a client certificate, because
+// the server certificate may not allow client authentication.
+func (c *Config) clientFlags() string {
+	flags := "--endpoints=" + c.endpoints()
 	cert, ca := c.flag("--cert-file"), c.flag("--trusted-ca-file")
 	switch {
 	case cert == "":
@@ -104,16 +113,20 @@ func (c *Config) slots() []launch.Member {
 	return launch.Layout(c.DataDir, c.BasePort, min(maxMembers, fitting))
 }
 
+// existingMembers returns the members that have data.
+func (c *Config) existingMembers() []launch.Member {
+	return slices.DeleteFunc(c.slots(), func(m launch.Member) bool { return !hasData(m) })
+}
+
 // initialMembers returns the members to start: all that already have data, plus enough new ones to reach c.Members. The
 // existing members may have gaps in their numbering, because members can be added and removed on the live page.
 func (c *Config) initialMembers() []launch.Member {
-	missing := c.Members
-	for _, m := range c.slots() {
-		if hasData(m) {
-			missing--
-		}
+	existing := c.existingMembers()
+	if c.KeepSize && len(existing) > 0 {
+		return existing
 	}
 
+	missing := c.Members - len(existing)
 	var members []launch.Member
 	for _, m := range c.slots() {
 		switch {
@@ -127,25 +140,21 @@ func (c *Config) initialMembers() []launch.Member {
 	return members
 }
 
+// explainSize returns a message if an existing cluster does not have the requested size, and otherwise "".
+func (c *Config) explainSize() string {
+	existing := len(c.existingMembers())
+	switch {
+	case c.KeepSize || existing == 0 || existing == c.Members:
+		return ""
+	case existing < c.Members:
+		return fmt.Sprintf("growing the cluster in %s from %d to %d members: omit --members to keep its size\n",
+			c.DataDir, existing, c.Members)
+	}
+	return fmt.Sprintf("the cluster in %s keeps its %d members, although --members is %d: "+
+		"remove members on the live page\n", c.DataDir, existing, c.Members)
+}
+
 func hasData(m launch.Member) bool {
 	_, err := os.Stat(m.Dir)
 	return err == nil && !isRemoved(m)
-}
-
-// portsAreFree returns an error if another process listens on one of the members' ports. That process's responses would
-// otherwise be mistaken for the new member's.
-func portsAreFree(members ...launch.Member) error {
-	for _, m := range members {
-		for _, address := range []string{m.Client, m.Peer, m.Metrics, m.Admin} {
-			l, err := net.Listen("tcp", address)
-			if err != nil {
-				return fmt.Errorf("member %s cannot use its port: stop the other process, "+
-					"which may be another `raftsman local`, or choose another --base-port: %w", m.Name, err)
-			}
-			if err := l.Close(); err != nil {
-				return fmt.Errorf("close %s: %w", address, err)
-			}
-		}
-	}
-	return nil
 }

@@ -26,6 +26,13 @@ const (
 	stopTimeout  = 15 * time.Second
 )
 
+// temporaryArgs returns the flags for the members of a cluster in a temporary directory. That cluster is certainly new,
+// so its members need not wait for an existing cluster to contact them. If this process is killed, it cannot delete the
+// directory, so the two log segments that each member preallocates must be small.
+func temporaryArgs() []string {
+	return []string{"--bootstrap-delay=0s", fmt.Sprint("--log-segment-bytes=", 2<<20)}
+}
+
 // group manages the member processes of a local cluster.
 type group struct {
 	cfg    Config
@@ -78,12 +85,22 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		return err
 	}
 
+	if cfg.BasePort == 0 {
+		base, reservation, err := reservePorts()
+		if err != nil {
+			return err
+		}
+		defer reservation.Close()
+		cfg.BasePort = base
+	}
+
 	if cfg.DataDir == "" {
 		if cfg.DataDir, err = os.MkdirTemp("", "raftsman-local-"); err != nil {
 			return fmt.Errorf("create a temporary directory: %w: specify one with --data-dir", err)
 		}
 		defer func() { err = errors.Join(err, os.RemoveAll(cfg.DataDir)) }()
 		fmt.Fprintln(cfg.Out, "the data is deleted when you press Ctrl-C: use --data-dir to keep it")
+		cfg.Args = slices.Concat(temporaryArgs(), cfg.Args) // a later flag overrides an earlier one
 	}
 
 	g, err := newGroup(cfg)
@@ -123,6 +140,7 @@ func (g *group) run(ctx context.Context) error {
 	defer g.stopAll()
 	defer close(g.done)
 
+	fmt.Fprint(g.cfg.Out, g.cfg.explainSize())
 	if err := g.startAll(); err != nil {
 		return err
 	}
@@ -133,7 +151,35 @@ func (g *group) run(ctx context.Context) error {
 		}
 		return err
 	}
+
+	g.reportMembersWithoutData(ctx)
 	return g.serve(ctx)
+}
+
+// reportMembersWithoutData prints the members of the cluster that this command cannot start, for example because their
+// directories were deleted. They still count towards the quorum.
+func (g *group) reportMembersWithoutData(ctx context.Context) {
+	var newest admin.Membership
+	isStarted := map[string]bool{}
+	for _, m := range g.members() {
+		status, err := g.client.Status(ctx, g.cfg.adminURL(m.Member), admin.StatusOptions{})
+		if err != nil {
+			fmt.Fprintf(g.cfg.Out, "cannot read the status of member %s: %v\n", m.Name, err)
+			return
+		}
+
+		isStarted[status.MemberID] = true
+		if status.Membership != nil && status.Membership.Index >= newest.Index {
+			newest = *status.Membership
+		}
+	}
+
+	for _, x := range newest.Members {
+		if !isStarted[x.ID] {
+			fmt.Fprintf(g.cfg.Out, "the cluster has a member %s whose data is not in %s: "+
+				"if that data is lost, run `etcdctl member remove %s`\n", x.Name, g.cfg.DataDir, x.ID)
+		}
+	}
 }
 
 // serve serves the live page and supervises the members.
@@ -166,7 +212,8 @@ func (g *group) serve(ctx context.Context) error {
 	return g.watch(ctx)
 }
 
-// describe prints the addresses and the log file of every member, and the address of the page.
+// describe prints the addresses and the log file of every member, and the address of the page. Scripts and tests
+// wait for the line "endpoints:", so its form must not change.
 func (g *group) describe(pageURL string) {
 	members := g.members()
 	for _, m := range members {
@@ -186,6 +233,7 @@ func (g *group) describe(pageURL string) {
 			f.CA, f.Cert, f.Key, g.cfg.adminURL(members[0].Member))
 	}
 	fmt.Fprintf(g.cfg.Out, "page: %s\n", pageURL)
+	fmt.Fprintf(g.cfg.Out, "endpoints: %s\n", g.cfg.endpoints())
 	fmt.Fprintf(g.cfg.Out, "ready: raftsman put hello world %s\n", g.cfg.clientFlags())
 }
 

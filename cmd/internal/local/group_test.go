@@ -87,6 +87,64 @@ func TestClientFlags(t *testing.T) {
 	}
 }
 
+// Blocks that are reserved at the same time must differ, even though no member listens in them yet.
+func TestReservedPortsAreExclusive(t *testing.T) {
+	base, reservation, err := reservePorts()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if again, err := reserveBlock(base); err == nil {
+		again.Close()
+		t.Errorf("the block at %d was reserved twice", base)
+	}
+
+	// Another program that uses a single port also makes the block unavailable.
+	other, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(base+42)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer other.Close()
+
+	reservation.Close()
+	if again, err := reserveBlock(base); err == nil {
+		again.Close()
+		t.Errorf("the block at %d was reserved although %v is in use", base, other.Addr())
+	}
+}
+
+// Without --members, a cluster resumes with the members that it has. With that flag, a difference is reported.
+func TestSizeOfResumedCluster(t *testing.T) {
+	for _, test := range []struct {
+		existing    string
+		keepSize    bool
+		wantMembers int
+		wantMessage string
+	}{
+		{existing: "", keepSize: true, wantMembers: 3},
+		{existing: "m1", keepSize: true, wantMembers: 1},
+		{existing: "m0 m1 m2 m3", keepSize: true, wantMembers: 4},
+		{existing: "", wantMembers: 3},
+		{existing: "m0 m1 m2", wantMembers: 3},
+		{existing: "m1", wantMembers: 3, wantMessage: "from 1 to 3 members"},
+		{existing: "m0 m1 m2 m3", wantMembers: 4, wantMessage: "keeps its 4 members"},
+	} {
+		cfg := Config{Members: 3, KeepSize: test.keepSize, BasePort: 2379, DataDir: t.TempDir()}
+		for name := range strings.FieldsSeq(test.existing) {
+			if err := os.Mkdir(filepath.Join(cfg.DataDir, name), 0o700); err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		if got := len(cfg.initialMembers()); got != test.wantMembers {
+			t.Errorf("%+v: %d members are started", test, got)
+		}
+		got := cfg.explainSize()
+		if !strings.Contains(got, test.wantMessage) || (got == "") != (test.wantMessage == "") {
+			t.Errorf("%+v: the message is %q", test, got)
+		}
+	}
+}
+
 // A restart must reuse the members that have data, even if members were added or removed on the live page. If fewer
 // than the requested three have data, the lowest unused names are added. The map keys are the existing directories.
 func TestInitialMembers(t *testing.T) {

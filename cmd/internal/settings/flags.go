@@ -89,6 +89,9 @@ func (s *Settings) registerAddresses(cmd *cobra.Command) {
 func (s *Settings) registerReplication(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.BoolVar(&s.cfg.Managed, "managed", false, "let the operator handle bootstrap and membership changes")
+	f.Var(input.Duration(&s.cfg.BootstrapDelay, 0), "bootstrap-delay",
+		"time for which a member without data waits to be contacted by an existing cluster before it bootstraps "+
+			"a new one; 0s is safe only if you never add members (default: up to 12s, depending on --initial-cluster)")
 	f.BoolVar(&s.cfg.Moved, "moved", false,
 		"confirm that the data directory was moved from another address and that no copy is still running there; "+
 			"set this flag for one start only")
@@ -114,6 +117,9 @@ func (s *Settings) registerSpace(cmd *cobra.Command) {
 	f.Var(input.Bytes(&s.cfg.OutOfSpaceBytes), "out-of-space-bytes",
 		"free space on the volume below which only root's deletions, compactions and revocations are accepted "+
 			"(default 1/16 of the volume, at most half of --low-space-bytes)")
+	f.Var(input.Bytes(&s.cfg.SegmentBytes), "log-segment-bytes",
+		"size of a file of the write-ahead log, of which a member preallocates two; 1 to 64 MiB "+
+			"(default 1/64 of the volume)")
 	f.Var(input.Duration(&s.cfg.StoreCheckInterval, 0), "store-check-interval",
 		"pause between background checksum scans of the store, which read 4 MiB per second; at least 1s (default 6h)")
 	f.StringVar(&s.mode, "auto-compaction-mode", "periodic",

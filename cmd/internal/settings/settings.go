@@ -118,6 +118,14 @@ func (s *Settings) Config() (node.Config, error) {
 	}
 
 	flags := s.env.flags
+	if flags.Changed("bootstrap-delay") {
+		cfg.BootstrapDelay = s.cfg.BootstrapDelay
+	}
+	if cfg.SegmentBytes != 0 && (cfg.SegmentBytes < 1<<20 || cfg.SegmentBytes > 64<<20) {
+		return cfg, fmt.Errorf("--log-segment-bytes is %d: it must be between %d and %d, or 0 for the default",
+			cfg.SegmentBytes, 1<<20, 64<<20)
+	}
+
 	compactionIsSet := flags.Changed("auto-compaction-mode") || flags.Changed("auto-compaction-retention")
 	if cfg.Managed && !compactionIsSet {
 		s.retention = managedRetention

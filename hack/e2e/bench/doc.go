@@ -68,13 +68,15 @@
 //	       caught up when an event arrives within 100 ms of the response to its write
 //	late1g the same with a GOMEMLIMIT of 1 GiB for each member of Raftsman, which enlarges its caches
 //
-// The last five parts are a small cluster (SUITE=small). The first four measure its CPU time and memory.
+// The last six parts are a small cluster (SUITE=small). The first four measure its CPU time and memory.
 //
 //	idle    no keys and no requests, for 20 s
 //	steady  2,000 keys of 4 KB and 80 puts a second, for two minutes
 //	burst   the minute after 100,000 puts to 10,000 keys, and the minute after 200,000 more and a compaction
 //	gets    the two minutes after two bursts of 100,000 puts and 100,000 gets, with 12,000 keys
 //	fanout  one writer, and 1,000 watchers of its prefix on 100 connections
+//	start   the time from exec to the first put, for a single new member: `raftsman local` beside etcd on loopback,
+//	        and both under the name etcd with a peer URL on a network interface, with and without the startup delay
 //
 // --clients sets the number that is 256 above. The clients share --conns clientv3 clients. They call the methods of
 // clientv3 or, for watches and keep-alive, the generated gRPC stubs on the same connections. The balancer of each

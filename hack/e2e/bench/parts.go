@@ -40,6 +40,7 @@ func (p *plan) allParts() []part {
 		{name: "burst", rows: burstRows(p.sizes.quiet)},
 		{name: "gets", rows: []workload{burstOfGetsRow(p.sizes.quiet)}},
 		{name: "fanout", rows: []workload{fanOutRow()}, conns: watchStreams},
+		{name: "start", rows: startRows()},
 	}
 }
 

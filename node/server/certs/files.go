@@ -225,6 +225,22 @@ func (o Options) readStable(ctx context.Context, inUse contents, settle pause) (
 	return nil, errors.New("the certificate files change continuously: check the program that writes them")
 }
 
+// readSettled returns the files if none has been modified within settleTime, and otherwise nil. A starting member need
+// not wait for such files.
+func (o Options) readSettled(now time.Time) contents {
+	files, err := o.read()
+	if err != nil {
+		return nil
+	}
+
+	for _, modified := range files.modTimes() {
+		if now.Sub(modified) < settleTime {
+			return nil
+		}
+	}
+	return files
+}
+
 func (o Options) read() (contents, error) {
 	all := contents{}
 	for _, port := range Ports() {

@@ -66,7 +66,7 @@ func load(ctx context.Context, o Options, now func() time.Time, settle pause, lo
 	k.mu.plainClosed = map[string]time.Time{}
 	k.mu.failures = map[Port]failures{}
 
-	files, err := o.readStable(ctx, nil, settle)
+	files, err := o.readStable(ctx, o.readSettled(now()), settle)
 	if err != nil {
 		return nil, err
 	}

@@ -70,8 +70,9 @@ func (p *Port) enter(state gate.State) {
 	})
 
 	if state == gate.Serving {
-		// This is etcd's message. Test frameworks wait for its exact text.
-		p.announce.Do(func() { p.cfg.Log.Info("ready to serve client requests") })
+		// Test frameworks wait for the exact text of etcd's log. Most use this message, but Testcontainers for Node
+		// uses "status":"SERVING".
+		p.announce.Do(func() { p.cfg.Log.Info("ready to serve client requests", "status", "SERVING") })
 	}
 }
 
