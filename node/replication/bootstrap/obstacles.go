@@ -37,11 +37,18 @@ type Obstacle struct {
 	Cause string
 	// NeedsPerson is true if waiting will not help. That is also implied if values has a "command" key.
 	NeedsPerson bool
+	// isRoutine is true if a healthy bootstrap also passes through this obstacle.
+	isRoutine bool
 }
 
 // NewObstacle returns an obstacle that is logged with the given message and values.
 func NewObstacle(message string, keysAndValues ...any) *Obstacle {
 	return &Obstacle{Message: message, values: keysAndValues}
+}
+
+// routineObstacle returns an obstacle in which the member waits for a step that another member is already taking.
+func routineObstacle(message string, keysAndValues ...any) *Obstacle {
+	return &Obstacle{Message: message, values: keysAndValues, isRoutine: true}
 }
 
 // Add appends a value to those that are logged with the message.
@@ -67,6 +74,11 @@ func RetryAfter(err error) *Obstacle {
 // repeatInterval is how often an obstacle is logged again, so that it stays near the end of the log.
 const repeatInterval = 30 * time.Second
 
+// routineDelays is how many times longer a routine obstacle must last before it is logged. On a busy machine, the
+// handshakes and fsyncs of a healthy start take seconds. With the default election timeout, this allows the 10 s after
+// which the transport gives up on a connection and its handshake.
+const routineDelays = 10
+
 // obstacleLog logs obstacles that persist for longer than delay. Shorter ones are normal while members start or elect a
 // leader.
 type obstacleLog struct {
@@ -87,6 +99,9 @@ func (l *obstacleLog) report(o *Obstacle, now time.Time) {
 	if text := o.String(); text != l.current {
 		l.current = text
 		l.due = now.Add(l.delay)
+		if o.isRoutine {
+			l.due = now.Add(routineDelays * l.delay)
+		}
 	}
 	if now.Before(l.due) {
 		return
@@ -137,7 +152,7 @@ func (b *Bootstrapper) checkNew(seen survey.Result) *Obstacle {
 		return blocked
 	}
 	if founder := b.InitialCluster.Founder(); founder.Name != self.Name {
-		return NewObstacle("waiting for the founder to bootstrap the cluster: see its log", "founder", founder.Name)
+		return routineObstacle("waiting for the founder to bootstrap the cluster: see its log", "founder", founder.Name)
 	}
 	return nil
 }
@@ -247,10 +262,10 @@ func (b *Bootstrapper) explainCluster(newest survey.Answer, seen survey.Result) 
 		return b.explainNoLeader(newest, seen)
 	case isMember || (!hasJoined && seen.Expects(newest.Membership, b.service.Self)):
 		// The membership has this member's ID, or an unassigned member at this member's address.
-		return NewObstacle("this member was added to the cluster, and waits for its leader to connect: "+
+		return routineObstacle("this member was added to the cluster, and waits for its leader to connect: "+
 			"check --listen-peer-urls, the certificates and the firewall", "cluster", cluster)
 	case !newest.Open: // a cluster is not open to clients until its bootstrap is complete
-		return NewObstacle("waiting for the leader to continue the bootstrap: see its log", "cluster", cluster)
+		return routineObstacle("waiting for the leader to continue the bootstrap: see its log", "cluster", cluster)
 	case hasJoined: // but it is no longer in the membership
 		return NewObstacle("this member was removed before it received any data: "+
 			"stop it, empty its data directory, and add it again", "cluster", cluster)
