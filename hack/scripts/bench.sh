@@ -51,7 +51,7 @@ case $name in
       --volume "${VOLUME:-standard}" --parts example1,example2,example3 "$@"
     ;;
 
-  small) exec hack/scripts/bench.sh compare --parts idle,steady,burst,gets,fanout --pairs 3 "$@" ;;
+  small) exec hack/scripts/bench.sh compare --parts idle,steady,burst,gets,fanout,start --pairs 3 "$@" ;;
 
   kube)
     build hack/e2e/bench
