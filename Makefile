@@ -215,7 +215,7 @@ image-etcd: bin/devcluster ## write the image for kubeadm to dist/etcd-image.tar
 .PHONY: bin/devcluster
 bin/devcluster:
 	@mkdir -p bin
-	go build -C hack/devcluster -o ../../$@ .
+	go build -C hack/devcluster -ldflags "-s -w" -o ../../$@ .
 
 .PHONY: build-charts
 build-charts: ## package the Helm charts into dist/
@@ -463,7 +463,7 @@ mutants: ## check that the tests detect known bugs, planted one at a time
 ##                 VOLUME=small|standard: on simulated network volumes (root)
 ## SUITE=broad     every RPC and command in five minutes, worst ratio first
 ##                 FLAGS='--rows lease --turn 1s': measure some rows longer
-## SUITE=small     the cost of a small or idle cluster
+## SUITE=small     the cost of a small or idle cluster, and the time to start
 ## SUITE=kube      the workload of a kube-apiserver, with plots
 ##                 SIZE=short|smoke  ENCRYPTED=yes: incompressible values
 ## SUITE=sizing    the sizing guide's examples on simulated volumes (root)

@@ -19,6 +19,7 @@ main() {
   elif is_linux_root && [ "$previous_mode" != loopback ]; then
     start_on_devcluster
   else
+    announce_duration "1 to 3 minutes"
     start_on_loopback
   fi
 
@@ -26,6 +27,8 @@ main() {
   write_env
   print_next_steps
 }
+
+announce_duration() { say "on two cores, the first run takes $1; most of that is compiling, which later runs skip"; }
 
 # set_mode records the mode for make quickstart-down.
 set_mode() {
@@ -132,6 +135,13 @@ TEXT
 
 start_on_devcluster() {
   check_image
+  if command -v micromamba > /dev/null && [[ ${KUBERNETES:-} != *1.37* ]]; then
+    announce_duration "about 8 minutes"
+  else
+    announce_duration "about 23 minutes"
+    echo "   With micromamba on PATH and its default version of Kubernetes, it takes about 8 minutes."
+  fi
+  echo "   As an ordinary user, it takes 1 to 3 minutes, and runs the members without Kubernetes."
   announce_installation
   download_modules . ./cmd/raftsman ./cmd/raftsman-operator 2> /dev/null & # the build reports an error
   build_devcluster
@@ -152,9 +162,14 @@ start_on_devcluster() {
   bin/devcluster --name "$cluster" tool kubelet containerd helm > /dev/null 2>&1 &
   downloads=$!
   trap 'kill "$downloads" 2> /dev/null || true' EXIT
+  download_modules hack/devcluster/programs ./coredns ./provisioner go.etcd.io/etcd/etcdctl/v3 2> /dev/null &
 
   build "the store and the operator" . bin/ ./cmd/raftsman ./cmd/raftsman-operator
-  build_etcdctl
+
+  say "building etcdctl"
+  local etcdctl
+  etcdctl=$(devcluster tool etcdctl) # the image needs this build anyway
+  install -m 755 "$etcdctl" bin/etcdctl
 
   say "starting Kubernetes on this machine; it keeps its own state in three members of Raftsman, and needs no etcd"
   devcluster up --store raftsman --raftsman bin/raftsman
