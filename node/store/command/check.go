@@ -1,7 +1,6 @@
 package command
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"math/bits"
@@ -9,7 +8,6 @@ import (
 	"raftsman.dev/node/raft/codec"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/limit"
-	"raftsman.dev/node/version"
 )
 
 var (
@@ -22,16 +20,19 @@ var (
 // Check returns an error that matches ErrMalformed if the command must not be proposed, because members could not
 // decode it. For a transaction it may also return the other errors of Txn.Check.
 func (c *Command) Check() error {
-	kinds := countTrue(c.Open, c.Compact != nil, c.Grant != nil, c.Revoke != nil, c.Checkpoint != nil, c.Auth != nil,
-		c.Alarm != nil, c.Versions != nil) + countTrue(c.Role != nil, c.Replay != nil)
-	if kinds > 1 {
-		return fmt.Errorf("command of %d kinds at once: %w", kinds, ErrMalformed)
+	if count := bits.OnesCount(c.kindBits()); count > 1 {
+		return fmt.Errorf("command of %d kinds at once: %w", count, ErrMalformed)
+	}
+	kind := c.Kind()
+	if !kind.existsAt(c.Version) {
+		return fmt.Errorf("%v command before cluster version %v: %w", kind, kinds[kind].since, ErrMalformed)
 	}
 	if min(c.Limits.Work, c.Limits.ResponseBytes, c.Limits.Leases) < 0 {
 		return fmt.Errorf("command with a negative limit: %w", ErrMalformed)
 	}
 
-	switch c.Kind() {
+	switch kind {
+	case KindOpen, KindCompact, KindGrant: // every value can be decoded
 	case KindTxn:
 		return c.Txn.Check()
 	case KindRevoke:
@@ -45,21 +46,13 @@ func (c *Command) Check() error {
 	case KindVersions:
 		return c.Versions.check()
 	case KindRole:
-		return cmp.Or(c.Role.check(), c.checkSince(version.Standbys))
+		return c.Role.check()
 	case KindReplay:
-		return cmp.Or(c.Replay.check(), c.checkSince(version.Standbys))
+		return c.Replay.check()
 	case KindAlarm:
 		if !c.Alarm.Type.known() {
 			return fmt.Errorf("alarm of the unknown type %d: %w", c.Alarm.Type, ErrMalformed)
 		}
-	}
-	return nil
-}
-
-// checkSince returns an error unless the command's version has its kind, which exists from the version since on.
-func (c *Command) checkSince(since version.Version) error {
-	if c.Version < since {
-		return fmt.Errorf("command of kind %d before cluster version %v: %w", c.Kind(), since, ErrMalformed)
 	}
 	return nil
 }

@@ -26,21 +26,6 @@ const (
 	maxExpansion = 16
 )
 
-// The kinds of commands.
-const (
-	KindTxn        = 0
-	KindOpen       = 1
-	KindCompact    = 2
-	KindGrant      = 3
-	KindRevoke     = 4
-	KindCheckpoint = 5
-	KindAuth       = 6
-	KindAlarm      = 7
-	KindVersions   = 8
-	KindRole       = 9
-	KindReplay     = 10
-)
-
 // flagTime is added to the kind of a command if a time follows the kind.
 const flagTime = 128
 
@@ -88,14 +73,15 @@ func (c *Command) AppendTo(dst []byte) []byte {
 
 	kind := c.Kind()
 	if c.Time > 0 && c.Version >= version.RevisionTimes {
-		dst = binary.AppendUvarint(append(dst, kind|flagTime), uint64(c.Time))
+		dst = binary.AppendUvarint(append(dst, byte(kind)|flagTime), uint64(c.Time))
 	} else {
-		dst = append(dst, kind)
+		dst = append(dst, byte(kind))
 	}
 
 	switch kind {
 	case KindTxn:
 		dst = appendTxn(dst, &c.Txn)
+	case KindOpen: // has no fields
 	case KindCompact:
 		dst = binary.AppendVarint(dst, int64(c.Compact.Revision))
 	case KindGrant:
@@ -160,33 +146,6 @@ func appendCheckpoint(b []byte, c *Checkpoint) []byte {
 		b = binary.AppendVarint(b, l.RemainingTTL)
 	}
 	return b
-}
-
-// Kind returns the command's kind, such as KindTxn.
-func (c *Command) Kind() byte {
-	switch {
-	case c.Open:
-		return KindOpen
-	case c.Compact != nil:
-		return KindCompact
-	case c.Grant != nil:
-		return KindGrant
-	case c.Revoke != nil:
-		return KindRevoke
-	case c.Checkpoint != nil:
-		return KindCheckpoint
-	case c.Auth != nil:
-		return KindAuth
-	case c.Alarm != nil:
-		return KindAlarm
-	case c.Versions != nil:
-		return KindVersions
-	case c.Role != nil:
-		return KindRole
-	case c.Replay != nil:
-		return KindReplay
-	}
-	return KindTxn
 }
 
 // size estimates the bytes of keys and values, so that most commands are encoded in one allocation.
@@ -279,7 +238,7 @@ func LeasesRevokedBy(b []byte) []int64 {
 	d.Bytes()   // the caller's name
 	d.Uvarint() // the caller's number
 	decodeLimits(&d)
-	if d.Byte()&^flagTime != KindRevoke {
+	if Kind(d.Byte()&^flagTime) != KindRevoke {
 		return nil
 	}
 
@@ -342,13 +301,19 @@ func decodeCommand(b []byte, expand func(*PutRequest) bool) (Command, error) {
 
 // decodeBody decodes the kind of a command, its time, and the part that depends on the kind.
 func (c *Command) decodeBody(d *codec.Decoder) {
-	kind := d.Byte()
-	if kind&flagTime != 0 {
+	flaggedKind := d.Byte()
+	if flaggedKind&flagTime != 0 {
 		c.Time = int64(d.Uvarint())
 		d.Require(c.Time > 0 && c.Version >= version.RevisionTimes)
 	}
 
-	switch kind &^ flagTime {
+	kind := Kind(flaggedKind &^ flagTime)
+	if !kind.existsAt(c.Version) {
+		d.Fail()
+		return
+	}
+
+	switch kind {
 	case KindTxn:
 		c.Txn = decodeTxn(d, 0)
 	case KindOpen:
@@ -371,12 +336,8 @@ func (c *Command) decodeBody(d *codec.Decoder) {
 		c.Versions = &VersionChange{Members: DecodeMemberVersions(d), Raise: d.Flags(1) != 0}
 	case KindRole:
 		c.Role = new(DecodeRoleRequest(d))
-		d.Require(c.Version >= version.Standbys)
 	case KindReplay:
 		c.Replay = decodeReplay(d)
-		d.Require(c.Version >= version.Standbys)
-	default:
-		d.Fail()
 	}
 }
 

@@ -36,7 +36,7 @@ type Command struct {
 	// version.RevisionTimes omit it.
 	Time int64
 	// At most one of the following fields is set. If none is, the command is the transaction in Txn. Open marks the
-	// cluster as open to clients.
+	// cluster as open to clients. Each field has a Kind.
 	Open       bool
 	Compact    *Compaction
 	Grant      *Lease // only ID and TTL are used
@@ -119,15 +119,14 @@ type Lease struct {
 // IsInternal reports whether the command was issued by the cluster itself or by the operator, and thus needs no
 // authenticated user.
 func (c *Command) IsInternal() bool {
-	switch c.Kind() {
-	case KindOpen, KindCheckpoint, KindVersions, KindRole, KindReplay:
-		return true
+	switch kind := c.Kind(); kind {
 	case KindRevoke:
 		return c.Revoke.Term != 0
 	case KindAuth:
 		return c.Auth.Op == auth.SetManaged
+	default:
+		return kinds[kind].isInternal
 	}
-	return false
 }
 
 // IsExpiry reports whether the command is the leader's revocation of expired leases.

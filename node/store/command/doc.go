@@ -2,6 +2,7 @@
 // checks that need no state, and the units in which their work is counted. Package kv applies the commands.
 //
 //	command.go, txn.go, alarm.go  the types
+//	kind.go                       the kinds of commands, and the table of their properties
 //	version.go                    the command that raises the cluster version
 //	standby.go, step.go           the commands of a standby, and the changes that they carry
 //	codec.go                      the encoding described below

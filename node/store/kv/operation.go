@@ -9,22 +9,13 @@ import (
 	"raftsman.dev/node/store/command"
 )
 
-// These constants and the two tables below map commands to the values of the "op" label in etcd's metrics.
+// These constants, the table below and command.Kind.EtcdName map commands to the values of the "op" label in etcd's
+// metrics.
 const (
 	operationPut     = "Put"
 	operationDelete  = "DeleteRange"
 	operationUnknown = "unknown" // a command that etcd does not have
 )
-
-var operationsByKind = map[byte]string{
-	command.KindTxn:        "Txn",
-	command.KindCompact:    "Compaction",
-	command.KindGrant:      "LeaseGrant",
-	command.KindRevoke:     "LeaseRevoke",
-	command.KindCheckpoint: "LeaseCheckpoint",
-	command.KindAlarm:      "Alarm",
-	command.KindVersions:   "ClusterVersionSet",
-}
 
 var authOperations = map[auth.Op]string{
 	auth.Enable:           "AuthEnable",
@@ -43,7 +34,11 @@ var authOperations = map[auth.Op]string{
 // allOperations returns every result that operationOf can have.
 func allOperations() []string {
 	all := []string{operationPut, operationDelete, operationUnknown}
-	all = slices.AppendSeq(all, maps.Values(operationsByKind))
+	for kind := range command.Kinds() {
+		if name := kind.EtcdName(); name != "" {
+			all = append(all, name)
+		}
+	}
 	return slices.AppendSeq(all, maps.Values(authOperations))
 }
 
@@ -62,7 +57,7 @@ func operationOf(c *command.Command) string {
 			return operationDelete
 		}
 	}
-	return cmp.Or(operationsByKind[kind], operationUnknown)
+	return cmp.Or(kind.EtcdName(), operationUnknown)
 }
 
 // singleOp returns t's only operation if t is a single unconditional range, put or delete, and nil otherwise. Range,

@@ -102,14 +102,10 @@ func (v *View) Standby() Standby { return v.meta.standby }
 // checkStandby returns ErrStandby if the cluster is a standby, and c would change its data in any other way than by a
 // replay.
 func (b *batch) checkStandby(c *command.Command) error {
-	if !b.meta.standby.Active {
-		return nil
+	if b.meta.standby.Active && !c.Kind().RunsOnStandby() {
+		return ErrStandby
 	}
-	switch c.Kind() {
-	case command.KindOpen, command.KindVersions, command.KindRole, command.KindReplay:
-		return nil
-	}
-	return ErrStandby
+	return nil
 }
 
 // requestRole applies a command.RoleRequest.
