@@ -306,14 +306,15 @@ func (s *State) changeRole(c *Change) error {
 
 // grant adds p, or replaces the existing permission for the same key range.
 func (r *Role) grant(p Permission) {
-	all := slices.Clone(r.Permissions)
-	if i := slices.IndexFunc(all, p.sameKeys); i >= 0 {
+	var all []Permission
+	if i := slices.IndexFunc(r.Permissions, p.sameKeys); i >= 0 {
+		all = slices.Clone(r.Permissions)
 		all[i] = p
 	} else {
-		all = append(all, p)
+		all = slices.Concat(r.Permissions, []Permission{p})
 		slices.SortStableFunc(all, func(a, b Permission) int { return strings.Compare(a.Key, b.Key) }) // etcd's order
 	}
-	*r = newRole(r.Name, all)
+	r.setPermissions(all, p.span())
 }
 
 // revoke removes the permission with the same key range as p.
@@ -323,9 +324,15 @@ func (r *Role) revoke(p Permission) error {
 		return ErrPermissionNotGranted
 	}
 
-	rest := slices.Delete(slices.Clone(r.Permissions), i, i+1)
-	*r = newRole(r.Name, rest)
+	r.setPermissions(slices.Delete(slices.Clone(r.Permissions), i, i+1), p.span())
 	return nil
+}
+
+// setPermissions replaces the role's permissions with all, which may differ from them only in the range changed.
+func (r *Role) setPermissions(all []Permission, changed Range) {
+	r.Permissions = all
+	r.readable = r.readable.update(all, Read, changed)
+	r.writable = r.writable.update(all, Write, changed)
 }
 
 // deleteRoles deletes roles and revokes them from all users.

@@ -25,8 +25,9 @@ func (e *Encoder) Encode(s *State) []byte {
 	}
 
 	e.state = s
-	e.users.update(s.users, sameUser, appendUser)
-	e.roles.update(s.roles, sameRole, appendRole)
+	// The previous encoding serves as scratch space, because one role can be almost as large.
+	e.users.update(s.users, sameUser, appendUser, e.encoded)
+	e.roles.update(s.roles, sameRole, appendRole, e.encoded)
 
 	e.encoded = s.appendHeader(e.encoded[:0])
 	e.encoded = e.users.appendTo(e.encoded)
@@ -43,8 +44,8 @@ type encodedList[T any] struct {
 }
 
 // update replaces the list with entries. It keeps the encodings of the head and the tail that both lists have in
-// common. For example, from [a b c d] to [a x y d], it encodes only x and y.
-func (l *encodedList[T]) update(entries []T, same func(a, b *T) bool, appendOne func([]byte, T) []byte) {
+// common. For example, from [a b c d] to [a x y d], it encodes only x and y. It overwrites scratch.
+func (l *encodedList[T]) update(entries []T, same func(a, b *T) bool, appendOne func([]byte, T) []byte, scratch []byte) {
 	old := l.entries
 	l.entries = entries
 
@@ -62,7 +63,7 @@ func (l *encodedList[T]) update(entries []T, same func(a, b *T) bool, appendOne 
 		tail++
 	}
 
-	var bytes []byte
+	bytes := scratch[:0]
 	var sizes []int
 	for _, entry := range entries[head : len(entries)-tail] {
 		before := len(bytes)

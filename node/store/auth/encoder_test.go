@@ -68,7 +68,7 @@ func TestOnlyChangedEntriesAreEncoded(t *testing.T) {
 			return fmt.Append(b, entry)
 		}
 
-		list.update(step.entries, func(a, b *string) bool { return *a == *b }, appendOne)
+		list.update(step.entries, func(a, b *string) bool { return *a == *b }, appendOne, nil)
 		if !slices.Equal(encoded, step.wantEncoded) {
 			t.Errorf("update(%q) has encoded %q, want %q", step.entries, encoded, step.wantEncoded)
 		}

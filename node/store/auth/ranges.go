@@ -64,23 +64,72 @@ func (p Permission) invalid() bool {
 
 func (p Permission) sameKeys(q Permission) bool { return p.Key == q.Key && p.End == q.End }
 
+// span returns the keys of p as a range without Single.
+func (p Permission) span() Range {
+	r := p.keys()
+	if r.Single {
+		return Range{Lo: r.Lo, Hi: []byte(p.Key + "\x00")}
+	}
+	return r
+}
+
+// overlaps reports whether p has a key in r, which must not have Single set. Unlike span, it does not allocate.
+func (p Permission) overlaps(r Range) bool {
+	if r.Hi != nil && p.Key >= string(r.Hi) {
+		return false
+	}
+	return p.End == "\x00" || p.End > string(r.Lo) || p.Key >= string(r.Lo)
+}
+
 // spans is a sorted list of ranges that neither overlap nor touch. None of them has Single set.
 type spans []Range
 
 // spansOf returns the union of the key ranges of all permissions that allow access, which is Read or Write.
-func spansOf(all []Permission, access Access) (union spans) {
+func spansOf(all []Permission, access Access) spans {
 	var ranges []Range
 	for _, p := range all {
-		r := p.keys()
-		if r.Single {
-			r = Range{Lo: r.Lo, Hi: []byte(p.Key + "\x00")}
-		}
 		if p.Access&access != 0 {
-			ranges = append(ranges, r)
+			ranges = append(ranges, p.span())
 		}
 	}
+	return unionOf(ranges)
+}
 
-	// Merge the sorted ranges. A range that starts after the last span begins a new span, and any other may extend it.
+// update returns spansOf(all, access), given that s is the result for permissions that differ from all only in the
+// range changed. It cuts that range out of s, and adds the permissions that overlap it. For example, after [c,e) was
+// revoked:
+//
+//	s                 [a,b)  [bb,        g)  [x,z)
+//	cut                      [bb,c)   [e,g)
+//	overlapping                     [d,f)
+//	result            [a,b)  [bb,c) [d,  g)  [x,z)
+//
+// Building all spans again would allocate and sort the keys of every permission, which for a large role takes several
+// times as long as storing the change.
+func (s spans) update(all []Permission, access Access, changed Range) spans {
+	// s[first:end] are the spans that overlap or touch the changed range.
+	first := sort.Search(len(s), func(i int) bool { return reaches(s[i].Hi, changed.Lo) })
+	end := sort.Search(len(s), func(i int) bool { return !reaches(changed.Hi, s[i].Lo) })
+
+	var ranges []Range
+	if first < end && !reaches(s[first].Lo, changed.Lo) {
+		ranges = append(ranges, Range{Lo: s[first].Lo, Hi: changed.Lo})
+	}
+	if first < end && !reaches(changed.Hi, s[end-1].Hi) {
+		ranges = append(ranges, Range{Lo: changed.Hi, Hi: s[end-1].Hi})
+	}
+
+	for _, p := range all {
+		if p.Access&access != 0 && p.overlaps(changed) {
+			ranges = append(ranges, p.span())
+		}
+	}
+	return slices.Concat(s[:first], unionOf(ranges), s[end:])
+}
+
+// unionOf sorts the ranges, and merges those that overlap or touch.
+func unionOf(ranges []Range) (union spans) {
+	// A range that starts after the last span begins a new span, and any other may extend it.
 	slices.SortFunc(ranges, func(a, b Range) int { return bytes.Compare(a.Lo, b.Lo) })
 	for _, r := range ranges {
 		if last := len(union) - 1; last < 0 || !reaches(union[last].Hi, r.Lo) {

@@ -73,3 +73,79 @@ func BenchmarkAddTenants(b *testing.B) {
 		})
 	}
 }
+
+// applyAuth applies each change in a batch of its own.
+func applyAuth(t testing.TB, s *Store, log *entryBuilder, changes ...auth.Change) {
+	for _, c := range changes {
+		must(t, mustApply(t, s, []Entry{log.command(Command{Auth: &c})})[0].Err)
+	}
+}
+
+// numberedPermission returns a permission for a prefix of the given length. Higher numbers have later prefixes.
+func numberedPermission(number, keyBytes int) auth.Permission {
+	return auth.OnPrefix(auth.Read|auth.Write, fmt.Sprintf("/%0*d/", keyBytes-2, number))
+}
+
+// addLargeRole adds a role with permissions for the first even numbers, and returns its name.
+func addLargeRole(t testing.TB, s *Store, log *entryBuilder, permissions, keyBytes int) string {
+	role := auth.Role{Name: "managed-large"}
+	for i := range permissions {
+		role.Permissions = append(role.Permissions, numberedPermission(2*i, keyBytes))
+	}
+
+	managed := auth.Managed{Prefix: "managed-", Roles: []auth.Role{role}}
+	applyAuth(t, s, log, auth.Change{Op: auth.SetManaged, Managed: managed})
+	return role.Name
+}
+
+// A change of a large role copies the role's lists, but neither the keys nor the encoding of its other permissions.
+func TestPermissionChangeAllocatesOnlyLists(t *testing.T) {
+	const permissions, keyBytes, rounds = 1000, 500, 25
+	const maxBytesPerPermission = 300 // its entries in the three lists take about 150 bytes
+	s := mustOpen(t, t.TempDir(), memoryOptions(memory.New()))
+	defer mustClose(t, s)
+	var log entryBuilder
+	role := addLargeRole(t, s, &log, permissions, keyBytes)
+
+	// The changes are applied in one batch, so that the engine's copy of the row hardly counts.
+	var entries []Entry
+	for i := range rounds {
+		for _, op := range []auth.Op{auth.GrantPermission, auth.RevokePermission} {
+			c := auth.Change{Op: op, Role: role, Permission: numberedPermission(2*i+1, keyBytes)}
+			entries = append(entries, log.command(Command{Auth: &c}))
+		}
+	}
+	revision := s.Auth().Revision()
+	bytes := allocated(func() { mustApply(t, s, entries) })
+
+	if got := int(s.Auth().Revision() - revision); got != len(entries) {
+		t.Fatalf("%d changes have succeeded, want %d", got, len(entries))
+	}
+	if got := int(bytes) / len(entries) / permissions; got > maxBytesPerPermission {
+		t.Errorf("a change allocates %d bytes for each permission, want at most %d", got, maxBytesPerPermission)
+	}
+}
+
+// BenchmarkGrantAndRevoke adds one permission to a large role, and removes it again. 6,800 permissions with keys of 150
+// bytes almost reach limit.AuthBytes.
+func BenchmarkGrantAndRevoke(b *testing.B) {
+	options := Options{FS: vfs.Default, MemTableBytes: 16 << 20, BlockCacheBytes: 8 << 20}
+	for _, keyBytes := range []int{20, 150} {
+		for _, permissions := range []int{1000, 6800} {
+			b.Run(fmt.Sprintf("key=%d/permissions=%d", keyBytes, permissions), func(b *testing.B) {
+				s := mustOpen(b, b.TempDir(), options)
+				defer mustClose(b, s)
+				var log entryBuilder
+				role := addLargeRole(b, s, &log, permissions, keyBytes)
+
+				b.ReportAllocs()
+				for i := 0; b.Loop(); i++ {
+					p := numberedPermission(2*(i*37%permissions)+1, keyBytes)
+					applyAuth(b, s, &log,
+						auth.Change{Op: auth.GrantPermission, Role: role, Permission: p},
+						auth.Change{Op: auth.RevokePermission, Role: role, Permission: p})
+				}
+			})
+		}
+	}
+}
