@@ -40,40 +40,21 @@ const RunbookOperatorNotRunning = "OperatorNotRunning"
 // RunbookClockSkew is the runbook for a member whose clock is wrong. It is never the reason of a condition.
 const RunbookClockSkew = "ClockSkew"
 
-// Runbooks returns the names of the runbooks that messages refer to. A reason in this list requires manual
-// intervention.
+// Runbooks returns the sorted names of all runbooks that messages refer to. See also RunbookOf.
 func Runbooks() []string {
-	return []string{
-		ReasonQuorumLost,
-		ReasonDataRefused,
-		ReasonAllMembersLost,
-		ReasonClusterIDMismatch,
-		ReasonMemberUnhealthy,
-		ReasonMemberUnreachable,
-		ReasonNodeNotReady,
-		ReasonPodBlocked,
-		ReasonMajorityOnOneNode,
-		ReasonMajorityInOneZone,
-		ReasonLowDiskSpace,
-		ReasonAlarmActive,
-		ReasonVolumeExpansionRefused,
-		ReasonDeadlineExceeded,
-		ReasonRequestRefused,
-		ReasonInvalidSpec,
-		ReasonUnsupportedUpgradePath,
-		ReasonArchiveFailing,
-		ReasonNotLocationOwner,
-		ReasonRestoreFailed,
-		ReasonVolumesCopied,
-		ReasonMigrationFailing,
-		ReasonNotFollowing,
-		ReasonRecoveryRefused,
-		ReasonRecoveryPlanned,
+	// These runbooks do not belong to a condition of a RaftCluster.
+	all := []string{
 		BackupReasonFailed,
-		PruningFailed,
-		ArchiveUnproven,
 		EventCertificateProblem,
 		RunbookOperatorNotRunning,
 		RunbookClockSkew,
 	}
+	for reason, properties := range reasons {
+		if properties.hasRunbook {
+			all = append(all, reason)
+		}
+	}
+
+	slices.Sort(all)
+	return all
 }

@@ -2,23 +2,32 @@ package v1beta1
 
 import (
 	"os"
+	"slices"
 	"strings"
 	"testing"
 )
 
-// TestRunbooksExist checks that every runbook that the operator refers to has a section with a mitigation in the docs.
-// A test of the kubectl plugin checks the plugin's references against the same list.
+// TestRunbooksExist checks that the runbooks that the operator refers to are exactly those in the docs, and that each
+// has a mitigation. A test of the kubectl plugin checks the plugin's references against the same list.
 func TestRunbooksExist(t *testing.T) {
 	page, err := os.ReadFile("../../docs/guides/runbooks.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	for _, name := range Runbooks() {
-		_, rest, found := strings.Cut(string(page), "\n### "+name+"\n")
-		section, _, _ := strings.Cut(rest, "\n### ")
-		if !found || !strings.Contains(section, "**Mitigation.**") {
-			t.Errorf("docs/guides/runbooks.md has no section %s with a mitigation", name)
+	_, chapter, _ := strings.Cut(string(page), "\n## Reasons in the status\n")
+	chapter, _, _ = strings.Cut(chapter, "\n## ")
+	var documented []string
+	for _, section := range strings.Split(chapter, "\n### ")[1:] {
+		name, text, _ := strings.Cut(section, "\n")
+		documented = append(documented, name)
+		if !strings.Contains(text, "**Mitigation.**") {
+			t.Errorf("the section %s of docs/guides/runbooks.md has no mitigation", name)
 		}
+	}
+
+	slices.Sort(documented)
+	if !slices.Equal(documented, Runbooks()) {
+		t.Errorf("docs/guides/runbooks.md has the runbooks\n%q, want\n%q", documented, Runbooks())
 	}
 }

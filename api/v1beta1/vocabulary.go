@@ -12,7 +12,7 @@ const (
 	ConditionStalled     = "Stalled"     // manual intervention is required; the message explains why
 )
 
-// Reasons of conditions.
+// Reasons of conditions. Each reason in this file also has a row in the table in reasons.go.
 const (
 	// ReasonQuorumHealthy means that the cluster has a quorum and is serving clients.
 	ReasonQuorumHealthy = "QuorumHealthy"

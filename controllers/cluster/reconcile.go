@@ -267,7 +267,7 @@ func (r *Reconciler) next(ctx context.Context, s *observe.Observation) plan.Step
 // earlier, so a blocked Pod needs no fast polling.
 func (r *Reconciler) nextReconcile(step plan.Step) time.Duration {
 	switch {
-	case step.Done(), step.Reason == api.ReasonPodBlocked, step.Reason == api.ReasonRequestRefused:
+	case step.Done(), api.ClassOf(step.Reason) == api.ClassBlocked:
 		return r.Poll
 	case step.Waiting():
 		return operationInterval

@@ -196,7 +196,7 @@ func (r *Reconciler) recordQuorumChange(c *api.RaftCluster, before *api.RaftClus
 func showsLostQuorum(s *api.RaftClusterStatus) bool {
 	available := meta.FindStatusCondition(s.Conditions, api.ConditionAvailable)
 	return available != nil && available.Status == metav1.ConditionFalse &&
-		(available.Reason == api.ReasonQuorumLost || available.Reason == api.ReasonDataRefused)
+		api.ClassOf(available.Reason) == api.ClassNoQuorum
 }
 
 // recordOpening records an event when a promotion or a migration has opened the cluster to clients.

@@ -5,11 +5,12 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"os"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+
+	api "raftsman.dev/api/v1beta1"
 )
 
 const vocabularyFile = "api/v1beta1/vocabulary.go"
@@ -18,12 +19,7 @@ const vocabularyFile = "api/v1beta1/vocabulary.go"
 type word struct{ name, value, meaning string }
 
 // conditions lists the conditions and reasons of a RaftCluster with their comments.
-func (p *page) conditions(words []word) error {
-	runbooks, err := os.ReadFile("docs/guides/runbooks.md")
-	if err != nil {
-		return err
-	}
-
+func (p *page) conditions(words []word) {
 	p.paragraph("## Conditions")
 	p.paragraph("The operator reports the following conditions in the `status.conditions` field of a RaftCluster.")
 	p.table("Condition", "True when")
@@ -39,7 +35,7 @@ func (p *page) conditions(words []word) error {
 	for _, w := range slices.SortedFunc(slices.Values(words), byValue) {
 		switch {
 		case !strings.HasPrefix(w.name, "Reason"):
-		case strings.Contains(string(runbooks), "# "+w.value+"\n"):
+		case api.RunbookOf(w.value) != "":
 			links = append(links, runbookLink(w.value))
 		default:
 			others = append(others, w)
@@ -54,7 +50,6 @@ func (p *page) conditions(words []word) error {
 	for _, w := range others {
 		p.row(code(w.value), w.meaning)
 	}
-	return nil
 }
 
 func readVocabulary() (words []word, err error) {

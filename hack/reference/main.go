@@ -5,7 +5,6 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -90,10 +89,11 @@ func (p product) writePages(docs string) error {
 	metrics := newPage("Metrics and alerts")
 	metrics.memberMetrics(p.memberMetrics)
 	metrics.operatorMetrics(p.operatorMetrics)
-	conditions := newPage("Conditions and reasons")
-	if err := errors.Join(metrics.alerts(), conditions.conditions(p.words)); err != nil {
+	if err := metrics.alerts(); err != nil {
 		return err
 	}
+	conditions := newPage("Conditions and reasons")
+	conditions.conditions(p.words)
 	flags := newPage("Flags")
 	flags.programFlags(slices.Concat(p.commands["raftsman"], p.commands["raftsman-operator"]))
 

@@ -49,15 +49,7 @@ func accessResult(err error) status.Result {
 
 // warn adds a warning with the condition's message.
 func (c Cluster) warn(s *status.Cluster, topic string, condition metav1.Condition) {
-	s.Add(topic, status.Warning, runbookOf(condition), "%s", c.Status.FullMessage(condition))
-}
-
-// runbookOf returns the runbook for the condition's reason, or "" if there is none.
-func runbookOf(condition metav1.Condition) string {
-	if slices.Contains(api.Runbooks(), condition.Reason) {
-		return condition.Reason
-	}
-	return ""
+	s.Add(topic, status.Warning, api.RunbookOf(condition.Reason), "%s", c.Status.FullMessage(condition))
 }
 
 // checkConditions adds the checks that are based on the RaftCluster's conditions, which only the operator can evaluate.
@@ -65,7 +57,7 @@ func (c Cluster) checkConditions(s *status.Cluster) {
 	ready := c.condition(api.ConditionReady)
 	stalled := c.condition(api.ConditionStalled)
 	// Skip these reasons: querying the members directly gives more precise and more recent information.
-	aboutMembers := []string{api.ReasonQuorumLost, api.ReasonMemberUnhealthy, api.ReasonNodeNotReady}
+	isAboutMembers := ready.Reason == api.ReasonQuorumLost || api.ClassOf(ready.Reason) == api.ClassMemberDown
 
 	switch {
 	case c.DeletionTimestamp != nil:
@@ -81,17 +73,17 @@ func (c Cluster) checkConditions(s *status.Cluster) {
 		s.Add(topicSpec, status.Note, "", "the operator has not observed the latest spec change yet")
 	case ready.Status == metav1.ConditionTrue:
 		passOnRecord(s, topicSpec, "the cluster is in the desired state")
-	case slices.Contains(api.Runbooks(), ready.Reason) && !slices.Contains(aboutMembers, ready.Reason):
+	case api.RunbookOf(ready.Reason) != "" && !isAboutMembers:
 		c.warn(s, topicSpec, ready)
 	}
 
 	degraded := c.condition(api.ConditionDegraded)
-	switch degraded.Reason {
-	case api.ReasonMajorityOnOneNode, api.ReasonMajorityInOneZone:
+	switch {
+	case api.ClassOf(degraded.Reason) == api.ClassPlacement:
 		c.warn(s, topicPlacement, degraded)
-	case api.ReasonMissingVoters:
+	case degraded.Reason == api.ReasonMissingVoters:
 		c.warn(s, topicSpec, degraded)
-	case api.ReasonMemberUnhealthy:
+	case degraded.Reason == api.ReasonMemberUnhealthy:
 		// The members cannot report every problem themselves. For example, they do not know that a claim was deleted.
 		isMemberWarning := func(check status.Check) bool {
 			return check.Topic == status.TopicMembers && check.Result == status.Warning
@@ -99,7 +91,7 @@ func (c Cluster) checkConditions(s *status.Cluster) {
 		if !s.Outdated && !slices.ContainsFunc(s.Checks, isMemberWarning) {
 			c.warn(s, topicSpec, degraded)
 		}
-	case api.ReasonQuorumHealthy:
+	case degraded.Reason == api.ReasonQuorumHealthy:
 		passOnRecord(s, topicPlacement, "no problem is reported")
 	}
 

@@ -224,7 +224,7 @@ func (c Cluster) cloneFailure() error {
 	case restore != nil && restore.JobError != "":
 		// Omit the advice in the condition, because it refers to objects that are about to be deleted.
 		return errors.New("nothing was restored: " + restore.JobError)
-	case progressing.Reason == api.ReasonPodBlocked, progressing.Reason == api.ReasonRequestRefused:
+	case api.ClassOf(progressing.Reason) == api.ClassBlocked:
 		return fmt.Errorf("%w: %s", ErrCloneBlocked, c.Status.FullMessage(progressing))
 	}
 	return errors.New(c.stalledMessage())

@@ -102,8 +102,7 @@ func (c Cluster) isRoutine(now time.Time) bool {
 
 	// The operator reports a bad placement only if no member has failed.
 	degraded := c.condition(api.ConditionDegraded)
-	isPlacement := degraded.Reason == api.ReasonMajorityOnOneNode || degraded.Reason == api.ReasonMajorityInOneZone
-	if degraded.Status != metav1.ConditionFalse && !isPlacement {
+	if degraded.Status != metav1.ConditionFalse && api.ClassOf(degraded.Reason) != api.ClassPlacement {
 		return false
 	}
 
@@ -224,10 +223,10 @@ func (c Cluster) recordedVerdict() status.Verdict {
 		v.State = status.Standby
 	case available.Status == metav1.ConditionFalse:
 		v.State, v.Why = status.Unavailable, available.Reason
-		v.Runbook = runbookOf(available)
+		v.Runbook = api.RunbookOf(available.Reason)
 	default:
 		v.State, v.Why = status.Unknown, cmp.Or(available.Reason, "the RaftCluster has no status yet")
-		v.Runbook = cmp.Or(runbookOf(available), api.RunbookOperatorNotRunning)
+		v.Runbook = cmp.Or(api.RunbookOf(available.Reason), api.RunbookOperatorNotRunning)
 	}
 	return v
 }

@@ -28,8 +28,8 @@ func brief(status *api.RaftClusterStatus, c metav1.Condition) string {
 		message = admin.Shorten(message, maxMessage-len(api.DetailsMarker)) + api.DetailsMarker
 	}
 
-	if slices.Contains(api.Runbooks(), c.Reason) {
-		message += api.RunbookMarker + c.Reason
+	if runbook := api.RunbookOf(c.Reason); runbook != "" {
+		message += api.RunbookMarker + runbook
 	}
 	return message
 }
@@ -57,7 +57,7 @@ func reasons(conditions []metav1.Condition) string {
 			all = append(all, c.Reason)
 		}
 	}
-	needsPerson := func(reason string) bool { return slices.Contains(api.Runbooks(), reason) }
+	needsPerson := func(reason string) bool { return api.RunbookOf(reason) != "" }
 
 	add(api.ConditionProgressing, func(reason string) bool { return reason != api.ReasonQuorumHealthy })
 	add(api.ConditionAvailable, func(reason string) bool { return reason == api.ReasonStandby })

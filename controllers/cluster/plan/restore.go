@@ -321,9 +321,7 @@ func jobPhase(before api.Phase, step Step, failed bool) api.Phase {
 		return api.PhaseFailed
 	}
 
-	switch step.Reason {
-	case api.ReasonRestoring, api.ReasonBackupsUnreachable, api.ReasonBackupTargetInUse, api.ReasonRecovering,
-		api.ReasonPodBlocked:
+	if api.ClassOf(step.Reason) == api.ClassRebuilding || step.Reason == api.ReasonPodBlocked {
 		return api.PhaseRunning
 	}
 	return before
