@@ -128,7 +128,8 @@ func TestAuthenticationIsDisabledOnlyOnRequest(t *testing.T) {
 			if sent && a.Access.Enabled != c.wantEnabled {
 				t.Errorf("%s, users %v: Enabled = %t, want %t", c.name, users, a.Access.Enabled, c.wantEnabled)
 			}
-			if _, reason, _ := accessControl(w.want, seen); users == nil && reason != c.wantReason {
+			reason := describedCondition(w.want, seen, w.now, api.ConditionAccessControlled).Reason
+			if users == nil && reason != c.wantReason {
 				t.Errorf("%s: AccessControlled reason = %s, want %s", c.name, reason, c.wantReason)
 			}
 		}
@@ -198,7 +199,8 @@ func (w *world) requireAccessStepAndFailIt(t *testing.T, seen Observation) Obser
 func TestFailingAccessIsReportedAndDoesNotDelayReplacement(t *testing.T) {
 	w := readyWorld(t)
 	seen := w.requireAccessStepAndFailIt(t, w.observeAccess(false))
-	is, _, message := accessControl(w.want, seen)
+	access := describedCondition(w.want, seen, w.now, api.ConditionAccessControlled)
+	is, message := access.Status, access.Message
 	if is != "False" {
 		t.Errorf("AccessControlled = %s, want False", is)
 	}

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -15,12 +16,13 @@ func TestStatusReportsTheProof(t *testing.T) {
 	w := readyWorld(t)
 	seen := w.observe().seen
 	leader, _ := seen.Leader()
+	w.want.Archive = true
 
 	var status api.RaftClusterStatus
 	report := func(archive admin.Archive, wantUnproven bool) {
 		t.Helper()
 		leader.Report.Archive = &archive
-		describeArchive(&status, 1, Spec{Archive: true}, seen, w.now)
+		Describe(&status, 1, w.want, seen, Next(w.want, seen, w.now), w.now)
 		if got := meta.IsStatusConditionTrue(status.Conditions, api.ArchiveUnproven); got != wantUnproven {
 			t.Errorf("after the report %+v: ArchiveUnproven = %t, want %t", archive, got, wantUnproven)
 		}
@@ -37,6 +39,10 @@ func TestStatusReportsTheProof(t *testing.T) {
 	a := status.Archive
 	if a.ProvenFromTime.Unix() != 1 || a.ProvenUntilTime.Unix() != 2 || a.LastProofTime.Unix() != 3 {
 		t.Errorf("status = %+v, want the times of %+v", a, proof)
+	}
+	message := meta.FindStatusCondition(status.Conditions, api.ArchiveUnproven).Message
+	if !strings.HasSuffix(message, api.RunbookMarker+api.ArchiveUnproven) {
+		t.Errorf("message = %q, want it to end with its runbook", message)
 	}
 
 	report(admin.Archive{Problem: "unreachable"}, true)

@@ -66,17 +66,19 @@ func TestArchivingConditionWarnsAboutRestores(t *testing.T) {
 	leader, _ := seen.Leader()
 	leader.Report.Archive = &admin.Archive{Revision: leader.Report.Revision, Until: w.now}
 
-	var status api.RaftClusterStatus
+	w.want.Archive = true
 	for _, continues := range []bool{false, true} {
-		describeArchive(&status, 1, Spec{Archive: true, ContinuesBackups: continues}, seen, w.now)
-		if message := status.Conditions[0].Message; strings.Contains(message, "spec.bootstrap") == continues {
+		w.want.ContinuesBackups = continues
+		message := describedCondition(w.want, seen, w.now, api.ConditionArchiving).Message
+		if strings.Contains(message, "spec.bootstrap") == continues {
 			t.Errorf("message = %q, want it to mention spec.bootstrap = %t", message, !continues)
 		}
 	}
 
 	leader.Report.Archive.RestoreProblem = "specify the branch"
-	if is, reason, _ := archiving(seen); is != "False" || reason != api.ReasonRestoreAmbiguous {
-		t.Errorf("with an ambiguous restore: Archiving = %s (%s), want False (RestoreAmbiguous)", is, reason)
+	c := describedCondition(w.want, seen, w.now, api.ConditionArchiving)
+	if c.Status != "False" || c.Reason != api.ReasonRestoreAmbiguous {
+		t.Errorf("with an ambiguous restore: Archiving = %s (%s), want False (RestoreAmbiguous)", c.Status, c.Reason)
 	}
 }
 

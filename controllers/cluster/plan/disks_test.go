@@ -3,32 +3,21 @@ package plan
 import (
 	"testing"
 
-	"k8s.io/apimachinery/pkg/api/resource"
-
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
 )
 
-// A half-empty volume counts as full, and is grown, if its member needs a larger snapshot to catch up.
+// A half-empty volume counts as full if its member needs a larger snapshot to catch up.
 func TestVolumeWithoutRoomForASnapshotIsFull(t *testing.T) {
-	limit := resource.MustParse("10Gi")
-
 	// The disk has 1Gi, of which half is free. It would count as low below 128Mi.
 	disk := admin.Disk{FreeBytes: 1 << 29, SizeBytes: 1 << 30, LowBytes: 1 << 27}
 	if got := diskState(&disk, ""); got != api.DiskOK {
 		t.Errorf("without a snapshot: diskState = %s, want %s", got, api.DiskOK)
 	}
-	if got := grownSize(&disk, limit); !got.IsZero() {
-		t.Errorf("without a snapshot: grownSize = %s, want 0", &got)
-	}
 
-	// The member needs a snapshot of 1Gi. A volume grows by half, rounded up to whole GiB, which gives 2Gi.
 	disk.UnfitSnapshotBytes = 1 << 30
 	if got := diskState(&disk, ""); got != api.DiskFull {
 		t.Errorf("with a snapshot: diskState = %s, want %s", got, api.DiskFull)
-	}
-	if got := grownSize(&disk, limit); got.String() != "2Gi" {
-		t.Errorf("with a snapshot: grownSize = %s, want 2Gi", &got)
 	}
 }
 

@@ -461,7 +461,8 @@ func checkClosedAfterRestore(s *situation) finding {
 
 // restoreInPlaceStatus computes status.restoreInPlace. It is the restore in progress if there is one, otherwise the
 // plan for the current request, and otherwise the result of the last restore.
-func restoreInPlaceStatus(want Spec, seen Observation, step Step) *api.RestoreInPlaceStatus {
+func restoreInPlaceStatus(want Spec, seen Observation, decided Decisions) *api.RestoreInPlaceStatus {
+	step := decided.Step
 	status := seen.Persisted.InPlace.DeepCopy()
 	if status.InProgress() {
 		status.Phase = jobPhase(status.Phase, step, step.Reason == api.ReasonRestoreFailed)
@@ -469,7 +470,7 @@ func restoreInPlaceStatus(want Spec, seen Observation, step Step) *api.RestoreIn
 		return status
 	}
 
-	p := requestedRestore(want, seen)
+	p := decided.RequestedRestore
 
 	// Request is set when a restore starts, so without it there is no result to keep.
 	if status == nil || status.Request == nil {

@@ -3,8 +3,10 @@ package plan
 import (
 	"strings"
 	"testing"
+	"time"
 	"unicode/utf8"
 
+	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"raftsman.dev/api/admin"
@@ -59,10 +61,11 @@ func TestWarningsSurviveShortening(t *testing.T) {
 	seen := Observation{Persisted: PersistedState{ClusterID: "0123456789abcdef"}}
 	stray := Pod{Name: "a-cluster-with-a-long-name-0", Report: &admin.Status{ClusterID: "fedcba9876543210"}}
 
-	message := brief(&api.RaftClusterStatus{}, metav1.Condition{
-		Reason:  api.ReasonClusterIDMismatch,
-		Message: otherClusterMessage(seen, stray),
-	})
+	step := Step{Action: None{}, Reason: api.ReasonClusterIDMismatch, Message: otherClusterMessage(seen, stray)}
+	var status api.RaftClusterStatus
+	Describe(&status, 1, Spec{}, seen, step, time.Time{})
+
+	message := meta.FindStatusCondition(status.Conditions, api.ConditionReady).Message
 	for _, advice := range []string{"do not delete any volume", "--cascade=orphan", "restore the volumes"} {
 		if !strings.Contains(message, advice) {
 			t.Errorf("message = %q, want it to contain %q", message, advice)

@@ -87,7 +87,7 @@ func TestRestoreWaitsForAnotherWriter(t *testing.T) {
 			Job:         r.job,
 		}
 		step := Next(want, seen, time.Time{})
-		describeRestore(want, status, r.job, step)
+		Describe(&api.RaftClusterStatus{Restore: status}, 1, want, seen, step, time.Time{})
 
 		if step.Kind() != r.step || step.Reason != r.reason {
 			t.Errorf("%s: step = %s, want %s with the reason %s", r.name, step, r.step, r.reason)
@@ -306,7 +306,7 @@ func TestUnfinishedRestoreJobIsDescribed(t *testing.T) {
 		seen := Observation{StatefulSet: &StatefulSet{}, Job: job}
 		step := advanceJob(Spec{}, seen, Step{Reason: api.ReasonRestoring}, RunJob{})
 		status := &api.RestoreStatus{Phase: api.PhaseRunning}
-		describeRestore(Spec{}, status, job, step)
+		Describe(&api.RaftClusterStatus{Restore: status}, 1, Spec{}, seen, step, time.Time{})
 
 		if !strings.Contains(step.Message, text) {
 			t.Errorf("message = %q, want it to contain %q", step.Message, text)

@@ -22,9 +22,26 @@ import (
 // report (Pod.Report), and the leader's report also shows which members "keep up": they have responded to the leader
 // recently, and have caught up. seen.Persisted is the status from the previous reconcile.
 
-// Describe updates status from the observation and the step that was planned from it. It recomputes everything except
+// Decisions holds what the rules have decided for one observation.
+type Decisions struct {
+	Step Step
+	// Unpaused is the step that the rules would choose without spec.paused. It is nil unless the pause determines Step.
+	Unpaused *Step
+	// RequestedRestore is the plan for the request in spec.restoreInPlace, or nil if there is nothing to plan.
+	RequestedRestore *api.RestoreInPlaceStatus
+}
+
+// Update updates status from the observation and the decisions that were made for it. It recomputes everything except
 // the fields that are persisted between reconciles. generation is the generation of the observed spec.
-func Describe(status *api.RaftClusterStatus, generation int64, want Spec, seen Observation, step Step, now time.Time) {
+func Update(
+	status *api.RaftClusterStatus,
+	generation int64,
+	want Spec,
+	seen Observation,
+	decided Decisions,
+	now time.Time,
+) {
+	step := decided.Step
 	status.ObservedGeneration = generation
 	countMembers(status, seen)
 	leader, _ := seen.Leader()
@@ -55,13 +72,13 @@ func Describe(status *api.RaftClusterStatus, generation int64, want Spec, seen O
 	status.Migration = migrationStatus(want, seen, status.Migration)
 	status.Standby = standbyStatus(want, seen)
 	describeRestore(want, status.Restore, seen.Job, step)
-	status.RestoreInPlace = restoreInPlaceStatus(want, seen, step)
+	status.RestoreInPlace = restoreInPlaceStatus(want, seen, decided)
 	describeRecovery(status.Recovery, step)
 	backups := want.backupsInEffect(seen)
 	describeArchive(status, generation, backups, seen, now)
 	describeOwner(status, generation, backups, seen, now)
 
-	conditions(status, generation, want, seen, step, now)
+	conditions(status, generation, want, seen, decided, now)
 	access := metav1.Condition{
 		Type:               api.ConditionAccessControlled,
 		ObservedGeneration: generation,
@@ -232,9 +249,10 @@ func conditions(
 	generation int64,
 	want Spec,
 	seen Observation,
-	step Step,
+	decided Decisions,
 	now time.Time,
 ) {
+	step := decided.Step
 	setStatus := func(kind string, value metav1.ConditionStatus, reason, message string) {
 		meta.SetStatusCondition(&status.Conditions, metav1.Condition{
 			Type:               kind,
@@ -253,7 +271,7 @@ func conditions(
 		setStatus(kind, value, reason, message)
 	}
 
-	ready, message := isInEffect(want, seen, step, now)
+	ready, message := isInEffect(want, seen, decided)
 	set(api.ConditionReady, ready, step.Reason, message)
 
 	available, reason, message := availableCondition(want, seen, step)
@@ -342,10 +360,10 @@ func availableCondition(want Spec, seen Observation, step Step) (_ metav1.Condit
 
 // isInEffect computes the Ready condition, which is true if the cluster matches its spec. Pausing is part of the spec,
 // so a paused cluster is ready if it would be ready without the pause.
-func isInEffect(want Spec, seen Observation, step Step, now time.Time) (ready bool, message string) {
-	if want.Paused && !want.Deleting {
-		want.Paused = false
-		ready, pending := isInEffect(want, seen, Next(want, seen, now), now)
+func isInEffect(want Spec, seen Observation, decided Decisions) (ready bool, message string) {
+	step := decided.Step
+	if decided.Unpaused != nil {
+		ready, pending := isInEffect(want, seen, Decisions{Step: *decided.Unpaused})
 		if ready {
 			return true, step.Message
 		}

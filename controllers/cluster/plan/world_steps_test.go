@@ -44,7 +44,7 @@ func (w *world) reconcileOrCrash(crash bool) Step {
 
 	w.persistOperation(operation(s.want, s.seen, step, w.now))
 	w.persisted.Counts = s.seen.counts()
-	w.persisted.InPlace = restoreInPlaceStatus(s.want, s.seen, step)
+	w.persisted.InPlace = restoreInPlaceStatus(s.want, s.seen, decisions(s.want, s.seen, step, w.now))
 	w.persisted.Standby = standbyStatus(s.want, s.seen)
 	w.persistVersions(s)
 	if w.oneIn(16) {
