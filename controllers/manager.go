@@ -38,8 +38,8 @@ import (
 	"raftsman.dev/controllers/backup"
 	"raftsman.dev/controllers/cluster"
 	"raftsman.dev/controllers/cluster/act"
+	"raftsman.dev/controllers/cluster/model"
 	"raftsman.dev/controllers/cluster/observe"
-	"raftsman.dev/controllers/cluster/plan"
 	"raftsman.dev/controllers/cluster/secrets"
 	"raftsman.dev/controllers/monitor"
 	"raftsman.dev/controllers/ports"
@@ -209,7 +209,7 @@ func addSigner(m manager.Manager, o Options) error {
 }
 
 // setUp adds the controllers for RaftClusters, PodMonitors and backups to the manager.
-func setUp(m manager.Manager, o Options, steps func(plan.Step)) error {
+func setUp(m manager.Manager, o Options, steps func(model.Step)) error {
 	assigned, err := assignsIDs(m.GetRESTMapper())
 	if err != nil {
 		return err

@@ -15,7 +15,7 @@ import (
 
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/backup"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // listTimeout is how long a scrape waits for the cache to sync for one kind.
@@ -26,7 +26,7 @@ const listTimeout = 2 * time.Second
 // returns an error if a metric name is already in use.
 func RegisterMetrics(
 	registry prometheus.Registerer, namespace string, list func(client.ObjectList) error,
-) (func(plan.Step), error) {
+) (func(model.Step), error) {
 	steps := prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "raftsman_operator_steps_total",
 		Help: "Number of steps that the operator has planned.",
@@ -45,7 +45,7 @@ func RegisterMetrics(
 			return nil, fmt.Errorf("register metrics: %w", err)
 		}
 	}
-	return func(s plan.Step) { steps.WithLabelValues(s.Kind(), s.Reason).Inc() }, nil
+	return func(s model.Step) { steps.WithLabelValues(s.Kind(), s.Reason).Inc() }, nil
 }
 
 // listIfElected returns the function that collectors use to read the cache. It does not copy the objects, so callers

@@ -15,7 +15,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/manager"
 
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // fakeCache is a cache that contains the given RaftClusters.
@@ -97,7 +97,7 @@ func TestTwoManagersShareTheCounter(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		steps(plan.Step{Action: plan.None{}, Reason: api.ReasonQuorumHealthy})
+		steps(model.Step{Action: model.None{}, Reason: api.ReasonQuorumHealthy})
 	}
 
 	want := `

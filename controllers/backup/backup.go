@@ -17,8 +17,8 @@ import (
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/act"
+	"raftsman.dev/controllers/cluster/model"
 	"raftsman.dev/controllers/cluster/observe"
-	"raftsman.dev/controllers/cluster/plan"
 	"raftsman.dev/controllers/resource"
 )
 
@@ -101,7 +101,7 @@ func (c *Controller) reconcileBackup(ctx context.Context, key client.ObjectKey) 
 
 // retireJob deletes the Job of a finished backup. A failed Job is kept for its log, but is suspended. Otherwise only
 // its status would show that it has finished, and a restored copy of the Job would run and prune again.
-func (c *Controller) retireJob(ctx context.Context, b *api.RaftBackup, job *plan.Job) error {
+func (c *Controller) retireJob(ctx context.Context, b *api.RaftBackup, job *model.Job) error {
 	switch {
 	case job == nil || job.Foreign || job.Terminating:
 		return nil
@@ -134,7 +134,7 @@ func (c *Controller) recordEnd(b *api.RaftBackup) {
 
 // advance updates the status of an unfinished backup, and creates its Job if there is none. readErr is the error from
 // reading the Job.
-func (c *Controller) advance(ctx context.Context, b *api.RaftBackup, job *plan.Job, readErr error) {
+func (c *Controller) advance(ctx context.Context, b *api.RaftBackup, job *model.Job, readErr error) {
 	deadline := b.Spec.Timeout.Or(0)
 	switch {
 	case job != nil && job.Succeeded:

@@ -10,8 +10,8 @@ import (
 
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/act"
+	"raftsman.dev/controllers/cluster/model"
 	"raftsman.dev/controllers/cluster/observe"
-	"raftsman.dev/controllers/cluster/plan"
 )
 
 // maxDelay is the maximum delay between two attempts at the same write.
@@ -36,19 +36,19 @@ type writeBackoff struct {
 type attempt struct {
 	until time.Time
 	delay time.Duration
-	// refusal, permanent and byQuota are as in plan.DeferredStep.
+	// refusal, permanent and byQuota are as in model.DeferredStep.
 	refusal   string
 	permanent bool
 	byQuota   bool
 }
 
 // writeKey identifies a write. It includes the generation, so that a spec change resets the delay.
-func writeKey(c *api.RaftCluster, step plan.Step) string {
+func writeKey(c *api.RaftCluster, step model.Step) string {
 	return fmt.Sprintf("%s %d %s", c.UID, c.Generation, step.RetryKey())
 }
 
 // add records an attempt at step, which ended with err, and doubles the delay before the next attempt.
-func (b *writeBackoff) add(c *api.RaftCluster, step plan.Step, err error, now time.Time) {
+func (b *writeBackoff) add(c *api.RaftCluster, step model.Step, err error, now time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.last == nil {
@@ -72,11 +72,11 @@ func (b *writeBackoff) add(c *api.RaftCluster, step plan.Step, err error, now ti
 
 // deferred reports whether step must still wait for its delay, and returns it together with the error of its last
 // attempt.
-func (b *writeBackoff) deferred(c *api.RaftCluster, step plan.Step, now time.Time) (plan.DeferredStep, bool) {
+func (b *writeBackoff) deferred(c *api.RaftCluster, step model.Step, now time.Time) (model.DeferredStep, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	last, attempted := b.last[writeKey(c, step)]
 
-	deferred := plan.DeferredStep{Step: step, Refusal: last.refusal, Permanent: last.permanent, ByQuota: last.byQuota}
+	deferred := model.DeferredStep{Step: step, Refusal: last.refusal, Permanent: last.permanent, ByQuota: last.byQuota}
 	return deferred, attempted && now.Before(last.until)
 }

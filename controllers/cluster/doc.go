@@ -4,8 +4,10 @@
 //
 // The subpackages do the rest:
 //
+//   - model defines the spec, the observation and the step, which the other packages pass to each other.
 //   - observe reads the Kubernetes objects and the status of every member.
-//   - plan computes the next step and the status from an observation. It performs no I/O.
+//   - plan computes the next step from an observation. It performs no I/O.
+//   - clusterstatus computes the status from the observation and the step. It performs no I/O.
 //   - act performs one step. It is the only package that can disrupt a member.
 //   - ownership finds out which field manager has changed an object that the operator applies. It performs no I/O.
 //   - authority computes the CAs, certificates and client TLS mode. It uses no Kubernetes client and no clock.

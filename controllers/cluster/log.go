@@ -7,11 +7,11 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // withStep returns a logger that adds the step, its operation and its member to every line, including errors.
-func withStep(log logr.Logger, step plan.Step) logr.Logger {
+func withStep(log logr.Logger, step model.Step) logr.Logger {
 	log = log.WithValues("step", step.Kind())
 	if step.Operation != "" {
 		log = log.WithValues("operation", string(step.Operation))
@@ -50,61 +50,61 @@ func logConditionChanges(log logr.Logger, before, after []metav1.Condition) {
 
 // describeAction returns the log message for an action that has succeeded, and the fields that only this kind of action
 // has. The message is constant, so that users can search for it.
-func describeAction(action plan.Action) (message string, keysAndValues []any) {
+func describeAction(action model.Action) (message string, keysAndValues []any) {
 	switch a := action.(type) {
-	case plan.ApplyObjects:
+	case model.ApplyObjects:
 		return "applied the cluster's objects", []any{"image", a.Image, "replicas", a.Replicas}
-	case plan.ScaleStatefulSet:
+	case model.ScaleStatefulSet:
 		return "scaled the StatefulSet", []any{"from", a.StatefulSet.Replicas, "to", a.Replicas}
-	case plan.RecreateStatefulSet:
+	case model.RecreateStatefulSet:
 		return "deleted the StatefulSet to recreate it, keeping its Pods", nil
-	case plan.SetMinAvailable:
+	case model.SetMinAvailable:
 		return "updated the PodDisruptionBudget", []any{"minAvailable", a.MinAvailable}
-	case plan.PatchStatus:
+	case model.PatchStatus:
 		return "saved the operation's progress in the status", nil
 
-	case plan.BootstrapCluster:
+	case model.BootstrapCluster:
 		return "bootstrapped the cluster", nil
-	case plan.ChangeMembership:
+	case model.ChangeMembership:
 		return describeMembershipChange(a)
-	case plan.TransferLeadership:
+	case model.TransferLeadership:
 		return "transferred leadership", []any{"from", a.Leader.Name, "to", a.To.Name}
-	case plan.OpenToClients:
+	case model.OpenToClients:
 		return "opened the cluster to clients", []any{"leader", a.Leader.Name}
-	case plan.FinalizeUpgrade:
+	case model.FinalizeUpgrade:
 		return "requested the finalization of the upgrade", []any{"version", a.Version}
-	case plan.SetAccess:
+	case model.SetAccess:
 		return "updated the users and their permissions", nil
-	case plan.RequestMigration:
+	case model.RequestMigration:
 		if a.Source == nil {
 			return "canceled the migration", nil
 		}
 		return "requested the migration", nil
-	case plan.SetRole:
+	case model.SetRole:
 		return "requested a role", []any{"standby", a.Request.Standby, "confirmed", a.Request.Confirmation != ""}
 
-	case plan.EvictPod:
+	case model.EvictPod:
 		return "evicted the Pod", nil
-	case plan.DeletePod:
+	case model.DeletePod:
 		return "deleted the Pod", []any{"force", a.Force}
-	case plan.RunJob:
+	case model.RunJob:
 		return "created the Job", []any{"image", a.Image}
-	case plan.DeleteJob:
+	case model.DeleteJob:
 		return "deleted the Job", nil
 
-	case plan.CreateClaim:
+	case model.CreateClaim:
 		return "created the volume claim", []any{"size", a.Size.String()}
-	case plan.AnnotateClaim:
+	case model.AnnotateClaim:
 		return "annotated the volume claim with its member ID", []any{"claim", a.Claim.Name, "memberID", a.MemberID}
-	case plan.SetClaimOwner:
+	case model.SetClaimOwner:
 		return "updated the owner and labels of the volume claim", []any{"claim", a.Claim.Name}
-	case plan.ExpandClaim:
+	case model.ExpandClaim:
 		return "requested a larger volume", []any{"claim", a.Claim.Name, "size", a.Size.String()}
-	case plan.ModifyClaim:
+	case model.ModifyClaim:
 		return "changed the volume's attributes class", []any{"claim", a.Claim.Name, "class", a.AttributesClass}
-	case plan.DeleteClaim:
+	case model.DeleteClaim:
 		return "deleted the volume claim", []any{"claim", a.Claim.Name}
-	case plan.DeleteEmptyClaim:
+	case model.DeleteEmptyClaim:
 		return "deleted the unbound volume claim", []any{"claim", a.Claim.Name}
 	}
 	return "performed the step", nil
@@ -112,10 +112,10 @@ func describeAction(action plan.Action) (message string, keysAndValues []any) {
 
 // describeMembershipChange implements describeAction for a membership change. It lists the members by name and ID,
 // because a member and its replacement have the same name.
-func describeMembershipChange(change plan.ChangeMembership) (message string, keysAndValues []any) {
+func describeMembershipChange(change model.ChangeMembership) (message string, keysAndValues []any) {
 	byID := func(ids []string) (members []admin.Member) {
 		for _, id := range ids {
-			member, _ := (*plan.Membership)(change.Leader.Report.Membership).Find(id)
+			member, _ := (*model.Membership)(change.Leader.Report.Membership).Find(id)
 			members = append(members, admin.Member{ID: id, Name: member.Name})
 		}
 		return members

@@ -9,14 +9,14 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 func TestLogNamesBothMembersOfAReplacement(t *testing.T) {
 	membership := &admin.Membership{Members: []admin.Member{{ID: "a1", Name: "db-1"}, {ID: "b1", Name: "db-1"}}}
-	step := plan.Step{
-		Action: plan.ChangeMembership{
-			Leader:  plan.Pod{Name: "db-0", Report: &admin.Status{Membership: membership}},
+	step := model.Step{
+		Action: model.ChangeMembership{
+			Leader:  model.Pod{Name: "db-0", Report: &admin.Status{Membership: membership}},
 			Promote: []string{"b1"},
 			Remove:  []string{"a1"},
 		},

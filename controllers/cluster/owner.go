@@ -16,6 +16,7 @@ import (
 
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/act"
+	"raftsman.dev/controllers/cluster/model"
 	"raftsman.dev/controllers/cluster/observe"
 	"raftsman.dev/controllers/cluster/plan"
 	"raftsman.dev/controllers/resource"
@@ -39,7 +40,7 @@ func (r *Reconciler) recordOwner(ctx context.Context, s *observe.Observation) {
 
 // runOwnerJob returns the Job for the state. If it does not exist, runOwnerJob returns nil, and creates it or makes
 // room for it.
-func (r *Reconciler) runOwnerJob(ctx context.Context, c *api.RaftCluster, state string) (*plan.Job, error) {
+func (r *Reconciler) runOwnerJob(ctx context.Context, c *api.RaftCluster, state string) (*model.Job, error) {
 	// Waking up changes the generation, so the Job of an earlier hibernation has another key.
 	key := fmt.Sprint(state, "-", c.Generation)
 	j, err := observe.Job(ctx, r.Observer.Live, c, resource.OwnerJobName(c))
@@ -63,7 +64,7 @@ const deletionTimeout = 10 * time.Minute
 // lastSeen is the last observation of a RaftCluster that may own a backup location.
 type lastSeen struct {
 	cluster *api.RaftCluster
-	pods    []plan.Pod
+	pods    []model.Pod
 	// deleted is when the operator noticed the deletion, or zero.
 	deleted time.Time
 }
@@ -134,7 +135,7 @@ func (r *Reconciler) recordDeletions(
 	ctx context.Context, name types.NamespacedName, live *observe.Observation,
 ) (isWaiting bool) {
 	for _, seen := range r.deletions.update(name, live) {
-		mayExist := func(old plan.Pod) bool {
+		mayExist := func(old model.Pod) bool {
 			p := &corev1.Pod{}
 			err := r.Observer.Objects.Get(ctx, types.NamespacedName{Namespace: name.Namespace, Name: old.Name}, p)
 			return !apierrors.IsNotFound(err) && (err != nil || string(p.UID) == old.UID)
@@ -145,7 +146,7 @@ func (r *Reconciler) recordDeletions(
 		}
 
 		r.deletions.forget(seen.cluster)
-		job := resource.OwnerJobAfterDeletion(seen.cluster, r.Actor.Defaults, plan.OwnerStopped)
+		job := resource.OwnerJobAfterDeletion(seen.cluster, r.Actor.Defaults, model.OwnerStopped)
 		err := r.Actor.Objects.Create(ctx, job, client.FieldOwner(resource.FieldOwner))
 		isNamespaceDeleted := apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) ||
 			apierrors.IsNotFound(err)

@@ -11,7 +11,7 @@ import (
 
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/act"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // RolloutQueue lets only one cluster at a time switch to the operator's default image, so that a bad image does not
@@ -55,15 +55,15 @@ func (q *RolloutQueue) isBlocking(c *api.RaftCluster) bool {
 // blocking is the cheap check that runs in every reconcile. It reads only the cluster that the last search found, and
 // returns it if it is still blocking, or else the zero value. It may miss other blocking clusters. That is safe,
 // because unlessBlocked searches all clusters before any rollout starts.
-func (q *RolloutQueue) blocking(ctx context.Context) plan.BlockingCluster {
+func (q *RolloutQueue) blocking(ctx context.Context) model.BlockingCluster {
 	key, c := q.found.Load(), &api.RaftCluster{}
 	if key == nil || q.Live.Get(ctx, *key, c) != nil || !q.isBlocking(c) {
 		q.found.CompareAndSwap(key, nil)
-		return plan.BlockingCluster{}
+		return model.BlockingCluster{}
 	}
 
 	stopped := c.Spec.Paused || c.DesiredReplicas() == 0
-	return plan.BlockingCluster{
+	return model.BlockingCluster{
 		Name:    key.String(),
 		Stalled: stopped || meta.IsStatusConditionTrue(c.Status.Conditions, api.ConditionStalled),
 	}

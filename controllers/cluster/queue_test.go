@@ -9,7 +9,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // Clusters that use the operator's default image switch to a new image one at a time (see RolloutQueue). While one
@@ -26,15 +26,15 @@ func TestStoppedRolloutBlocksOnlyAfterFailure(t *testing.T) {
 	}
 
 	const name = "team/first"
-	stalled := plan.BlockingCluster{Name: name, Stalled: true}
+	stalled := model.BlockingCluster{Name: name, Stalled: true}
 	for _, c := range []struct {
 		name        string
 		spec        api.RaftClusterSpec
 		pods, ready int32
-		want        plan.BlockingCluster
+		want        model.BlockingCluster
 	}{
-		{"running", api.RaftClusterSpec{}, 3, 3, plan.BlockingCluster{Name: name}},
-		{"paused", api.RaftClusterSpec{Paused: true}, 3, 3, plan.BlockingCluster{}},
+		{"running", api.RaftClusterSpec{}, 3, 3, model.BlockingCluster{Name: name}},
+		{"paused", api.RaftClusterSpec{Paused: true}, 3, 3, model.BlockingCluster{}},
 		{"failed and paused", api.RaftClusterSpec{Paused: true}, 3, 2, stalled},
 		{"failed and hibernated", api.RaftClusterSpec{Replicas: new(int32(0))}, 0, 0, stalled},
 	} {

@@ -13,6 +13,7 @@ import (
 
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/act"
+	"raftsman.dev/controllers/cluster/model"
 	"raftsman.dev/controllers/cluster/observe"
 	"raftsman.dev/controllers/cluster/plan"
 )
@@ -48,7 +49,7 @@ type Reconciler struct {
 	// Progress adds the progress of a running restore or recovery to the observation.
 	Progress *observe.JobProgress
 	// Steps is called with every planned step.
-	Steps func(plan.Step)
+	Steps func(model.Step)
 	// Poll is the interval between status requests to the members while no operation is in progress.
 	Poll time.Duration
 
@@ -123,7 +124,9 @@ func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 
 // takeStep performs step, and writes the status up to twice. If the step changes something, announce writes the status
 // beforehand. Afterwards, report writes the result, if that changes the status.
-func (r *Reconciler) takeStep(ctx context.Context, observed *observe.Observation, step plan.Step) (ctrl.Result, error) {
+func (r *Reconciler) takeStep(
+	ctx context.Context, observed *observe.Observation, step model.Step,
+) (ctrl.Result, error) {
 	r.Steps(step)
 	ctx = logr.NewContext(ctx, withStep(logr.FromContextOrDiscard(ctx), step))
 
@@ -153,13 +156,13 @@ func (r *Reconciler) takeStep(ctx context.Context, observed *observe.Observation
 	return ctrl.Result{RequeueAfter: r.nextReconcile(shown)}, nil
 }
 
-func writesStatus(step plan.Step) bool {
-	_, ok := step.Action.(plan.PatchStatus)
+func writesStatus(step model.Step) bool {
+	_, ok := step.Action.(model.PatchStatus)
 	return ok
 }
 
 // perform performs step with the cluster's credentials. If it succeeds, perform logs it and records its events.
-func (r *Reconciler) perform(ctx context.Context, observed *observe.Observation, step plan.Step) error {
+func (r *Reconciler) perform(ctx context.Context, observed *observe.Observation, step model.Step) error {
 	actor := r.Actor
 	actor.HTTP = observed.Secrets.HTTP
 
@@ -167,7 +170,7 @@ func (r *Reconciler) perform(ctx context.Context, observed *observe.Observation,
 	// rollout or finalizes an upgrade therefore runs inside unlessBlocked, which checks again. For any other action,
 	// patch is the zero value.
 	var err error
-	if patch, _ := step.Action.(plan.PatchStatus); patch.UnlessBlocked {
+	if patch, _ := step.Action.(model.PatchStatus); patch.UnlessBlocked {
 		err = r.Rollouts.unlessBlocked(ctx, func() error { return actor.Perform(ctx, observed.Cluster, step) })
 	} else {
 		err = actor.Perform(ctx, observed.Cluster, step)
@@ -187,8 +190,8 @@ func (r *Reconciler) perform(ctx context.Context, observed *observe.Observation,
 // handleResult implements the table at Reconciler. err is the result of performing step. handleResult returns the step
 // that the status should show. It returns nil instead of err if the backoff or the status takes care of the error.
 func (r *Reconciler) handleResult(
-	ctx context.Context, observed *observe.Observation, step plan.Step, err error,
-) (plan.Step, error) {
+	ctx context.Context, observed *observe.Observation, step model.Step, err error,
+) (model.Step, error) {
 	log := logr.FromContextOrDiscard(ctx)
 
 	// Steps that write objects or users have a RetryKey, and are repeated only after a delay. That includes successful
@@ -216,7 +219,7 @@ func (r *Reconciler) handleResult(
 // retryCreation makes Kubernetes retry creating a Pod that it has rejected, if a retry is due. The StatefulSet
 // controller also retries by itself, so a failure is only logged.
 func (r *Reconciler) retryCreation(ctx context.Context, s *observe.Observation) {
-	at, due := plan.CreationRetry(s.Seen, time.Now())
+	at, due := model.CreationRetry(s.Seen, time.Now())
 	if !due {
 		return
 	}
@@ -233,7 +236,7 @@ func (r *Reconciler) retryCreation(ctx context.Context, s *observe.Observation) 
 //     then records the refusal and returns false.
 //   - The step is still in its backoff delay, and is a housekeeping write, which disrupts no member. For example, a
 //     webhook keeps rejecting the update of a Service, while a lost member needs to be replaced.
-func (r *Reconciler) next(ctx context.Context, s *observe.Observation) plan.Step {
+func (r *Reconciler) next(ctx context.Context, s *observe.Observation) model.Step {
 	const maxPlans = 32 // more than the number of steps that can be skipped at the same time
 	now := time.Now()
 	for range maxPlans {
@@ -256,8 +259,8 @@ func (r *Reconciler) next(ctx context.Context, s *observe.Observation) plan.Step
 		s.Seen = s.Seen.AssumeDone(deferred)
 	}
 
-	return plan.Step{
-		Action:  plan.Wait{},
+	return model.Step{
+		Action:  model.Wait{},
 		Reason:  api.ReasonApplyingObjects,
 		Message: "waiting to retry rejected writes",
 	}
@@ -265,7 +268,7 @@ func (r *Reconciler) next(ctx context.Context, s *observe.Observation) plan.Step
 
 // nextReconcile returns the delay until the next reconcile. Any change to a watched object triggers a reconcile
 // earlier, so a blocked Pod needs no fast polling.
-func (r *Reconciler) nextReconcile(step plan.Step) time.Duration {
+func (r *Reconciler) nextReconcile(step model.Step) time.Duration {
 	switch {
 	case step.Done(), api.ClassOf(step.Reason) == api.ClassBlocked:
 		return r.Poll

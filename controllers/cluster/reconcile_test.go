@@ -16,8 +16,8 @@ import (
 
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/act"
+	"raftsman.dev/controllers/cluster/model"
 	"raftsman.dev/controllers/cluster/observe"
-	"raftsman.dev/controllers/cluster/plan"
 	"raftsman.dev/controllers/cluster/secrets"
 )
 
@@ -26,8 +26,8 @@ import (
 func TestWritesBackOffUntilTheSpecChanges(t *testing.T) {
 	var b writeBackoff
 	c, now := &api.RaftCluster{}, time.Now()
-	step := plan.Step{Action: plan.SetMinAvailable{MinAvailable: 2}}
-	waits := func(step plan.Step, at time.Time) bool {
+	step := model.Step{Action: model.SetMinAvailable{MinAvailable: 2}}
+	waits := func(step model.Step, at time.Time) bool {
 		_, mustWait := b.deferred(c, step, at)
 		return mustWait
 	}
@@ -44,7 +44,7 @@ func TestWritesBackOffUntilTheSpecChanges(t *testing.T) {
 	}
 
 	b.add(c, step, nil, now)
-	if waits(plan.Step{Action: plan.SetMinAvailable{MinAvailable: 3}}, now) {
+	if waits(model.Step{Action: model.SetMinAvailable{MinAvailable: 3}}, now) {
 		t.Error("a different write is delayed too, want no delay")
 	}
 	c.Generation++
@@ -77,7 +77,8 @@ func TestOnlyLastingRejectionsReachTheStatus(t *testing.T) {
 			lastProgressTime := metav1.NewTime(time.Now().Add(-c.stalledFor))
 			observed.Seen.Persisted.Operation = &api.Operation{LastProgressTime: lastProgressTime}
 
-			step, err := (&Reconciler{}).handleResult(t.Context(), observed, plan.Step{Action: plan.DeletePod{}}, c.err)
+			deletion := model.Step{Action: model.DeletePod{}}
+			step, err := (&Reconciler{}).handleResult(t.Context(), observed, deletion, c.err)
 			quoted := step.Reason == api.ReasonRequestRefused && strings.Contains(step.Message, cause.Error())
 			if quoted != c.quoted {
 				t.Errorf("step has reason %q and message %q, want it to quote the rejection = %t",
@@ -104,13 +105,13 @@ func TestPatchStatusRecordsEventsOnce(t *testing.T) {
 	r := &Reconciler{
 		Actor:  act.Actor{Objects: objects, Live: objects},
 		Events: recorder,
-		Steps:  func(plan.Step) {},
+		Steps:  func(model.Step) {},
 	}
 
 	observed := &observe.Observation{Cluster: c, Secrets: &secrets.Set{}}
 	observed.Seen.TLS.Status.Problem = "a certificate has expired"
 	for range 2 {
-		if _, err := r.takeStep(t.Context(), observed, plan.Step{Action: plan.PatchStatus{}}); err != nil {
+		if _, err := r.takeStep(t.Context(), observed, model.Step{Action: model.PatchStatus{}}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -17,8 +17,8 @@ import (
 
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/act"
+	"raftsman.dev/controllers/cluster/model"
 	"raftsman.dev/controllers/cluster/observe"
-	"raftsman.dev/controllers/cluster/plan"
 )
 
 // rejectionTolerance is how long a normally temporary rejection may last before the status reports it. An example is an
@@ -30,9 +30,9 @@ const rejectionTolerance = 10 * time.Second
 func (r *Reconciler) withRejection(
 	ctx context.Context,
 	s *observe.Observation,
-	step plan.Step,
+	step model.Step,
 	err error,
-) (_ plan.Step, ok bool) {
+) (_ model.Step, ok bool) {
 	var status apierrors.APIStatus
 	if !errors.As(err, &status) || isOutdated(err) || apierrors.IsAlreadyExists(err) || isUnavailable(err) {
 		return step, false
@@ -49,7 +49,7 @@ func (r *Reconciler) withRejection(
 			why += " " + cause.Message
 		}
 	}
-	if evict, ok := step.Action.(plan.EvictPod); ok {
+	if evict, ok := step.Action.(model.EvictPod); ok {
 		why += r.otherBudgets(ctx, s.Cluster, evict.Pod.Name)
 	}
 

@@ -15,6 +15,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 	"raftsman.dev/controllers/cluster/observe"
 	"raftsman.dev/controllers/cluster/plan"
 	"raftsman.dev/controllers/resource"
@@ -25,7 +26,7 @@ const maxNote = 1000
 
 // announce writes the status before a step that changes something, so that the RaftCluster never appears ready while an
 // operation is under way. For a PatchStatus step it only computes the status, because the step itself writes it.
-func (r *Reconciler) announce(ctx context.Context, s *observe.Observation, step plan.Step) error {
+func (r *Reconciler) announce(ctx context.Context, s *observe.Observation, step model.Step) error {
 	if writesStatus(step) {
 		r.describe(s, step)
 		return nil
@@ -51,7 +52,7 @@ func shows(c *api.RaftCluster, kind, reason string) bool {
 }
 
 // describe updates s.Cluster.Status in memory for step.
-func (r *Reconciler) describe(s *observe.Observation, step plan.Step) {
+func (r *Reconciler) describe(s *observe.Observation, step model.Step) {
 	plan.Describe(&s.Cluster.Status, s.Cluster.Generation, s.Want, s.Seen, step, time.Now())
 	s.Cluster.Status.Selector = labels.SelectorFromSet(resource.ClusterLabel(s.Cluster)).String()
 	s.Cluster.Status.Endpoint, s.Cluster.Status.ClientSecretName = resource.Endpoint(s.Cluster)
@@ -60,7 +61,7 @@ func (r *Reconciler) describe(s *observe.Observation, step plan.Step) {
 
 // report computes the status for step, and writes it if it has changed. The write is conditional on the observed
 // resource version, and after a conflict the operator reconciles again.
-func (r *Reconciler) report(ctx context.Context, s *observe.Observation, step plan.Step) error {
+func (r *Reconciler) report(ctx context.Context, s *observe.Observation, step model.Step) error {
 	before := s.Cluster.Status.DeepCopy()
 	r.describe(s, step)
 	if equality.Semantic.DeepEqual(*before, s.Cluster.Status) {
@@ -81,7 +82,7 @@ func (r *Reconciler) report(ctx context.Context, s *observe.Observation, step pl
 // every status write, because the next reconcile no longer sees the change. Do not call it before the write, because
 // after a conflict the same change would be recorded twice.
 func (r *Reconciler) recordStatusChanges(
-	ctx context.Context, c *api.RaftCluster, before *api.RaftClusterStatus, step plan.Step,
+	ctx context.Context, c *api.RaftCluster, before *api.RaftClusterStatus, step model.Step,
 ) {
 	logConditionChanges(logr.FromContextOrDiscard(ctx), before.Conditions, c.Status.Conditions)
 	r.recordOperationChange(c, before, step)
@@ -94,7 +95,7 @@ func (r *Reconciler) recordStatusChanges(
 
 // recordBackupChanges records events for a new archive notice, for the start of pruning failures, and for the loss of
 // the backup location or of the backup signing key.
-func (r *Reconciler) recordBackupChanges(c *api.RaftCluster, before *api.RaftClusterStatus, step plan.Step) {
+func (r *Reconciler) recordBackupChanges(c *api.RaftCluster, before *api.RaftClusterStatus, step model.Step) {
 	if notice := archiveNotice(&c.Status); notice != "" && notice != archiveNotice(before) {
 		r.Events.Eventf(c, nil, corev1.EventTypeWarning, api.EventArchiveNotice, step.Kind(), "%s",
 			observe.Truncate(notice, maxNote))
@@ -128,7 +129,7 @@ func archiveNotice(s *api.RaftClusterStatus) string {
 }
 
 // recordStep logs a step that was performed and records its event.
-func (r *Reconciler) recordStep(ctx context.Context, c *api.RaftCluster, step plan.Step) {
+func (r *Reconciler) recordStep(ctx context.Context, c *api.RaftCluster, step model.Step) {
 	log := logr.FromContextOrDiscard(ctx)
 	if !step.Acts() {
 		log.V(1).Info("nothing to do")
@@ -155,7 +156,7 @@ func podReference(c *api.RaftCluster, name string) runtime.Object {
 }
 
 // recordOperationChange records events for the start of scaling, and for the start and the end of a rolling update.
-func (r *Reconciler) recordOperationChange(c *api.RaftCluster, before *api.RaftClusterStatus, step plan.Step) {
+func (r *Reconciler) recordOperationChange(c *api.RaftCluster, before *api.RaftClusterStatus, step model.Step) {
 	previous, current := before.Operation.Name(), c.Status.Operation.Name()
 	if previous == current {
 		return
@@ -178,7 +179,7 @@ func (r *Reconciler) recordOperationChange(c *api.RaftCluster, before *api.RaftC
 }
 
 // recordQuorumChange records events when the quorum is lost and when it returns.
-func (r *Reconciler) recordQuorumChange(c *api.RaftCluster, before *api.RaftClusterStatus, step plan.Step) {
+func (r *Reconciler) recordQuorumChange(c *api.RaftCluster, before *api.RaftClusterStatus, step model.Step) {
 	// Between QuorumLost and the return of the quorum, Available may be Unknown for a while.
 	was := meta.FindStatusCondition(before.Conditions, api.ConditionAvailable)
 	wasMissing := showsLostQuorum(before) || (was != nil && was.Reason == api.ReasonMemberUnreachable)
@@ -200,7 +201,7 @@ func showsLostQuorum(s *api.RaftClusterStatus) bool {
 }
 
 // recordOpening records an event when a promotion or a migration has opened the cluster to clients.
-func (r *Reconciler) recordOpening(c *api.RaftCluster, before *api.RaftClusterStatus, step plan.Step) {
+func (r *Reconciler) recordOpening(c *api.RaftCluster, before *api.RaftClusterStatus, step model.Step) {
 	if now := c.Status.Standby; before.Standby.IsActive() && now != nil && !now.IsActive() {
 		r.Events.Eventf(c, nil, corev1.EventTypeNormal, api.EventPromoted, step.Kind(), "%s",
 			observe.Truncate(now.Promotion, maxNote))
@@ -214,7 +215,7 @@ func (r *Reconciler) recordOpening(c *api.RaftCluster, before *api.RaftClusterSt
 }
 
 // recordArchiveFailure records an event when archiving starts to fail.
-func (r *Reconciler) recordArchiveFailure(c *api.RaftCluster, before *api.RaftClusterStatus, step plan.Step) {
+func (r *Reconciler) recordArchiveFailure(c *api.RaftCluster, before *api.RaftClusterStatus, step model.Step) {
 	fails := func(archiving *metav1.Condition) bool {
 		return archiving != nil && archiving.Reason == api.ReasonArchiveFailing
 	}
@@ -226,8 +227,8 @@ func (r *Reconciler) recordArchiveFailure(c *api.RaftCluster, before *api.RaftCl
 }
 
 // recordRevertedEdits records an event for each object in which step has reverted another field manager's edit.
-func (r *Reconciler) recordRevertedEdits(s *observe.Observation, step plan.Step) {
-	if _, applies := step.Action.(plan.ApplyObjects); !applies {
+func (r *Reconciler) recordRevertedEdits(s *observe.Observation, step model.Step) {
+	if _, applies := step.Action.(model.ApplyObjects); !applies {
 		return
 	}
 

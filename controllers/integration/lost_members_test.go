@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // clusterIDs returns the IDs of all clusters that have a member in this namespace.
@@ -55,7 +55,7 @@ func TestMembersWithLostDisksAreReplaced(t *testing.T) {
 	// The cluster ID is derived from the ID of the member that bootstrapped the cluster. If the new demo-0 led to the
 	// same cluster ID, it could bootstrap the cluster a second time.
 	r := c.get(t)
-	if plan.ClusterIDFor(string(r.UID), c.suite.sim.memberIDs(c.namespace)["demo-0"]) == id {
+	if model.ClusterIDFor(string(r.UID), c.suite.sim.memberIDs(c.namespace)["demo-0"]) == id {
 		t.Errorf("the new Pod 0 has the bootstrap member's ID, want a new ID: %s", describe(r))
 	}
 

@@ -13,8 +13,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"raftsman.dev/controllers/cluster/act"
+	"raftsman.dev/controllers/cluster/model"
 	"raftsman.dev/controllers/cluster/observe"
-	"raftsman.dev/controllers/cluster/plan"
 	"raftsman.dev/controllers/cluster/secrets"
 	"raftsman.dev/controllers/resource"
 )
@@ -47,9 +47,9 @@ func TestStaleStepsAreRejected(t *testing.T) {
 		Defaults:     defaults,
 		NewClusterID: func() string { return "0000000000000bad" },
 	}
-	wantRejected := func(what string, s *observe.Observation, action plan.Action) {
+	wantRejected := func(what string, s *observe.Observation, action model.Action) {
 		t.Helper()
-		if err := actor.Perform(t.Context(), s.Cluster, plan.Step{Action: action}); !errors.Is(err, act.ErrChanged) {
+		if err := actor.Perform(t.Context(), s.Cluster, model.Step{Action: action}); !errors.Is(err, act.ErrChanged) {
 			t.Errorf("%s: error = %v, want %v", what, err, act.ErrChanged)
 		}
 	}
@@ -58,7 +58,7 @@ func TestStaleStepsAreRejected(t *testing.T) {
 	old := observeNow()
 	c.scale(t, 5)
 	for _, action := range everyAction(old.Seen) {
-		wantRejected("after an edit of the spec: "+plan.Step{Action: action}.Kind(), old, action)
+		wantRejected("after an edit of the spec: "+model.Step{Action: action}.Kind(), old, action)
 	}
 	c.scale(t, 3)
 
@@ -72,7 +72,7 @@ func TestStaleStepsAreRejected(t *testing.T) {
 
 // actionsOnOutdatedObjects returns actions whose preconditions do not hold in the healthy cluster of three that seen
 // describes. Each is named after what has changed since it was planned.
-func actionsOnOutdatedObjects(seen plan.Observation) map[string]plan.Action {
+func actionsOnOutdatedObjects(seen model.Observation) map[string]model.Action {
 	pod := seen.Pods[2]
 	claim := seen.Claims[2]
 	set := seen.StatefulSet
@@ -92,61 +92,61 @@ func actionsOnOutdatedObjects(seen plan.Observation) map[string]plan.Action {
 	setWithOtherSize := *set
 	setWithOtherSize.Storage = quantity.MustParse("7Gi")
 
-	return map[string]plan.Action{
-		"the Pod to delete was recreated":     plan.DeletePod{Pod: oldPod, StatefulSet: set},
-		"the Pod to evict was recreated":      plan.EvictPod{Pod: oldPod, StatefulSet: set},
-		"the Pod's StatefulSet was recreated": plan.DeletePod{Pod: pod, StatefulSet: &oldSet},
-		"the Pod to delete has a new address": plan.DeletePod{Pod: podAtOldIP, StatefulSet: set},
+	return map[string]model.Action{
+		"the Pod to delete was recreated":     model.DeletePod{Pod: oldPod, StatefulSet: set},
+		"the Pod to evict was recreated":      model.EvictPod{Pod: oldPod, StatefulSet: set},
+		"the Pod's StatefulSet was recreated": model.DeletePod{Pod: pod, StatefulSet: &oldSet},
+		"the Pod to delete has a new address": model.DeletePod{Pod: podAtOldIP, StatefulSet: set},
 
-		"the claim to delete was recreated":   plan.DeleteClaim{Claim: oldClaim, Pod: &pod},
-		"the unused claim now has a Pod":      plan.DeleteClaim{Claim: claim},
-		"the claim's Pod has a new address":   plan.DeleteClaim{Claim: claim, Pod: &podAtOldIP},
-		"the claim to annotate was recreated": plan.AnnotateClaim{Claim: oldClaim, MemberID: memberID},
-		"the claim is already large enough":   plan.ExpandClaim{Claim: claim, Size: claim.Size},
-		"the empty claim now has a volume":    plan.DeleteEmptyClaim{Claim: claim},
+		"the claim to delete was recreated":   model.DeleteClaim{Claim: oldClaim, Pod: &pod},
+		"the unused claim now has a Pod":      model.DeleteClaim{Claim: claim},
+		"the claim's Pod has a new address":   model.DeleteClaim{Claim: claim, Pod: &podAtOldIP},
+		"the claim to annotate was recreated": model.AnnotateClaim{Claim: oldClaim, MemberID: memberID},
+		"the claim is already large enough":   model.ExpandClaim{Claim: claim, Size: claim.Size},
+		"the empty claim now has a volume":    model.DeleteEmptyClaim{Claim: claim},
 
-		"the StatefulSet was scaled":            plan.ScaleStatefulSet{StatefulSet: &setOfFive, Replicas: 4},
-		"the StatefulSet was already recreated": plan.RecreateStatefulSet{StatefulSet: &oldSet},
-		"the StatefulSet has a new volume size": plan.ScaleStatefulSet{StatefulSet: &setWithOtherSize, Replicas: 5},
-		"the missing StatefulSet now exists":    plan.ApplyObjects{Replicas: 1, MinAvailable: 1},
+		"the StatefulSet was scaled":            model.ScaleStatefulSet{StatefulSet: &setOfFive, Replicas: 4},
+		"the StatefulSet was already recreated": model.RecreateStatefulSet{StatefulSet: &oldSet},
+		"the StatefulSet has a new volume size": model.ScaleStatefulSet{StatefulSet: &setWithOtherSize, Replicas: 5},
+		"the missing StatefulSet now exists":    model.ApplyObjects{Replicas: 1, MinAvailable: 1},
 
-		"the cluster is already bootstrapped":  plan.PatchStatus{BootstrapMember: memberID},
-		"the Job's volume is now in use":       plan.RunJob{Member: pod.Name},
-		"other members now run beside the Job": plan.RunJob{Member: "demo-3"},
+		"the cluster is already bootstrapped":  model.PatchStatus{BootstrapMember: memberID},
+		"the Job's volume is now in use":       model.RunJob{Member: pod.Name},
+		"other members now run beside the Job": model.RunJob{Member: "demo-3"},
 	}
 }
 
 // everyAction returns one action of each type that changes something, each as destructive as possible.
-func everyAction(seen plan.Observation) []plan.Action {
+func everyAction(seen model.Observation) []model.Action {
 	pod := seen.Pods[2]
 	claim := seen.Claims[2]
 	set := seen.StatefulSet
 	leader, _ := seen.Leader()
 
-	return []plan.Action{
-		plan.ApplyObjects{StatefulSet: set, Replicas: 1},
-		plan.ScaleStatefulSet{StatefulSet: set, Replicas: 1},
-		plan.SetMinAvailable{},
-		plan.PatchStatus{AbandonCluster: true},
-		plan.BootstrapCluster{Pod: pod},
-		plan.OpenToClients{Leader: leader},
-		plan.ChangeMembership{
+	return []model.Action{
+		model.ApplyObjects{StatefulSet: set, Replicas: 1},
+		model.ScaleStatefulSet{StatefulSet: set, Replicas: 1},
+		model.SetMinAvailable{},
+		model.PatchStatus{AbandonCluster: true},
+		model.BootstrapCluster{Pod: pod},
+		model.OpenToClients{Leader: leader},
+		model.ChangeMembership{
 			Leader: leader,
 			Index:  leader.Report.Membership.Index,
 			Remove: []string{pod.Report.MemberID},
 		},
-		plan.TransferLeadership{Leader: leader, To: pod},
-		plan.AnnotateClaim{Claim: claim, MemberID: seen.Pods[1].Report.MemberID},
-		plan.SetClaimOwner{Claim: claim},
-		plan.EvictPod{Pod: pod, StatefulSet: set},
-		plan.DeletePod{Pod: pod, StatefulSet: set},
-		plan.DeleteClaim{Claim: claim, Pod: &pod},
-		plan.ExpandClaim{Claim: claim},
-		plan.RecreateStatefulSet{StatefulSet: set},
-		plan.RunJob{Member: pod.Name},
-		plan.DeleteJob{Job: plan.Job{Name: "demo-restore"}},
-		plan.RequestMigration{Pod: pod},
-		plan.SetRole{Leader: pod},
+		model.TransferLeadership{Leader: leader, To: pod},
+		model.AnnotateClaim{Claim: claim, MemberID: seen.Pods[1].Report.MemberID},
+		model.SetClaimOwner{Claim: claim},
+		model.EvictPod{Pod: pod, StatefulSet: set},
+		model.DeletePod{Pod: pod, StatefulSet: set},
+		model.DeleteClaim{Claim: claim, Pod: &pod},
+		model.ExpandClaim{Claim: claim},
+		model.RecreateStatefulSet{StatefulSet: set},
+		model.RunJob{Member: pod.Name},
+		model.DeleteJob{Job: model.Job{Name: "demo-restore"}},
+		model.RequestMigration{Pod: pod},
+		model.SetRole{Leader: pod},
 	}
 }
 
@@ -159,7 +159,7 @@ func (c *cluster) checkNothingChangedSince(t *testing.T, before *observe.Observa
 	}
 
 	for _, p := range pods.Items {
-		if !slices.ContainsFunc(before.Seen.Pods, func(o plan.Pod) bool { return o.UID == string(p.UID) }) ||
+		if !slices.ContainsFunc(before.Seen.Pods, func(o model.Pod) bool { return o.UID == string(p.UID) }) ||
 			p.DeletionTimestamp != nil {
 			t.Errorf("Pod %s was recreated or is being deleted", p.Name)
 		}

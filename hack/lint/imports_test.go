@@ -57,6 +57,9 @@ var stacks = [][]string{
 		"controllers/monitor",
 		"controllers/signer",
 		"controllers/cluster",
+		"controllers/cluster/plan",
+		"controllers/cluster/clusterstatus",
+		"controllers/cluster/model",
 		"controllers/resource",
 		"controllers/ports",
 		"api",
@@ -68,6 +71,14 @@ var forTests = []string{"node/sim", "node/nodetest", "node/disk/vfs/vfstest", "n
 
 // deterministic lists the packages that may use no clock, file, socket or library.
 var deterministic = []string{"node/raft", "node/store/auth", "node/store/limit"}
+
+// withoutClient lists the packages of the operator that only compute values.
+var withoutClient = []string{
+	"controllers/cluster/authority",
+	"controllers/cluster/clusterstatus",
+	"controllers/cluster/model",
+	"controllers/cluster/plan",
+}
 
 // pure lists the standard packages that deterministic packages may import.
 var pure = []string{
@@ -102,8 +113,7 @@ func forbidden(folder, path string) string {
 		switch {
 		case within(folder, deterministic...) && !slices.Contains(pure, path):
 			return "the package is deterministic"
-		case within(folder, "controllers/cluster/plan", "controllers/cluster/authority") &&
-			within(path, "k8s.io/client-go", "sigs.k8s.io/controller-runtime"):
+		case within(folder, withoutClient...) && within(path, "k8s.io/client-go", "sigs.k8s.io/controller-runtime"):
 			return "the package computes values and has no client"
 		}
 		return ""

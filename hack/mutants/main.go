@@ -108,8 +108,12 @@ func suites(o options, b bug) []suite {
 		return searches(home)
 	}
 	if strings.HasPrefix(home, "controllers/") {
+		packages := []string{"./" + home}
+		if home == "controllers/cluster/model" || home == "controllers/cluster/clusterstatus" {
+			packages = append(packages, "./controllers/cluster/plan") // its simulated clusters test them too
+		}
 		return []suite{
-			unit(home, "./"+home),
+			unit(home, packages...),
 			// These catch the known bugs in a small part of the time of the whole package.
 			unit("controllers/integration", "./controllers/integration", "-run",
 				"^Test(StaleStepsAreRejected|Signer)$"),

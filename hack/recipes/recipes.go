@@ -15,7 +15,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // manifest matches a code block with a RaftCluster.
@@ -77,6 +77,6 @@ func Grant(ctx context.Context, member admin.Client, url string, c *api.RaftClus
 		return err
 	}
 
-	access := admin.Access{Enabled: true, Users: plan.WithPasswords(plan.Users(c.AccessEntries()), hashes)}
+	access := admin.Access{Enabled: true, Users: model.WithPasswords(model.Users(c.AccessEntries()), hashes)}
 	return member.SetAccess(ctx, url, admin.AccessRequest{ClusterID: status.ClusterID, Access: access})
 }

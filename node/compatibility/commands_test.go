@@ -151,7 +151,7 @@ func decodes(encoded []byte) bool {
 func existingKinds(v version.Version) (kinds []byte) {
 	// The encoding of an Open command ends with its kind, so the bytes before that are a valid header for any kind.
 	open := command.Command{Version: v, Open: true}
-	header := bytes.TrimSuffix(open.AppendTo(nil), []byte{command.KindOpen})
+	header := bytes.TrimSuffix(open.AppendTo(nil), []byte{byte(command.KindOpen)})
 
 	for kind := range 256 {
 		for size := range 32 {

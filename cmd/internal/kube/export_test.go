@@ -12,7 +12,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 	"raftsman.dev/controllers/cluster/secrets"
 )
 
@@ -64,7 +64,7 @@ func newExportable(t *testing.T) Cluster {
 	created := c.DeepCopy()
 	created.Spec.TLS.RevocationListSecretName = ""
 	store := &secrets.Store{Objects: c.client.Objects, Live: c.client.Objects, Namespace: "operator"}
-	c.Status.Signing = store.Load(t.Context(), created).Sync(t.Context(), plan.Spec{}, plan.Observation{},
+	c.Status.Signing = store.Load(t.Context(), created).Sync(t.Context(), model.Spec{}, model.Observation{},
 		time.Now()).Signing
 	return c
 }

@@ -18,7 +18,7 @@ import (
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/cmd/internal/output"
 	"raftsman.dev/cmd/internal/status"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 	"raftsman.dev/controllers/resource"
 )
 
@@ -107,7 +107,7 @@ func (c Cluster) isRoutine(now time.Time) bool {
 	}
 
 	// An operator that is not running cannot report that the operation has missed its deadline.
-	return now.Sub(op.LastProgressTime.Time) <= c.Spec.ProgressDeadline.Or(plan.DefaultDeadline)
+	return now.Sub(op.LastProgressTime.Time) <= c.Spec.ProgressDeadline.Or(model.DefaultDeadline)
 }
 
 // routineAbsence explains why the operator's current operation keeps the named member from serving, or returns "" if it
@@ -118,7 +118,7 @@ func (c Cluster) routineAbsence(member string, now time.Time) string {
 	}
 
 	op := c.Status.Operation
-	ordinal := plan.Spec{Name: c.Name}.Ordinal(member)
+	ordinal := model.Spec{Name: c.Name}.Ordinal(member)
 	switch {
 	case slices.Contains(op.StartingMembers, member):
 		return "the operator is starting it"

@@ -27,8 +27,8 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 	"raftsman.dev/controllers/cluster/observe"
-	"raftsman.dev/controllers/cluster/plan"
 	"raftsman.dev/controllers/resource"
 )
 
@@ -57,12 +57,12 @@ type Actor struct {
 }
 
 // Perform performs step. c is the observed RaftCluster, with the status that was computed for this step. A
-// plan.PatchStatus step writes that status, and updates c with the result.
+// model.PatchStatus step writes that status, and updates c with the result.
 //
 // The error matches ErrChanged if an object differs from the observed object, ErrTemporary if a later attempt may
 // succeed, and ErrInvalid if the user must intervene. It wraps the error from the API server or the member, if there is
 // one.
-func (a Actor) Perform(ctx context.Context, c *api.RaftCluster, step plan.Step) error {
+func (a Actor) Perform(ctx context.Context, c *api.RaftCluster, step model.Step) error {
 	if !step.Acts() {
 		return nil
 	}
@@ -71,39 +71,39 @@ func (a Actor) Perform(ctx context.Context, c *api.RaftCluster, step plan.Step) 
 	}
 
 	switch s := step.Action.(type) {
-	case plan.ApplyObjects:
+	case model.ApplyObjects:
 		return a.applyObjects(ctx, c, s)
-	case plan.ScaleStatefulSet:
+	case model.ScaleStatefulSet:
 		return a.scaleStatefulSet(ctx, c, s)
-	case plan.SetMinAvailable:
+	case model.SetMinAvailable:
 		return a.setMinAvailable(ctx, c, s.MinAvailable)
-	case plan.PatchStatus:
+	case model.PatchStatus:
 		return a.patchStatus(ctx, c, s)
-	case plan.AnnotateClaim:
+	case model.AnnotateClaim:
 		return a.annotateClaim(ctx, c, s)
-	case plan.SetClaimOwner:
+	case model.SetClaimOwner:
 		return a.setClaimOwner(ctx, c, s.Claim)
-	case plan.EvictPod:
+	case model.EvictPod:
 		return a.evictPod(ctx, c, s)
-	case plan.DeletePod:
+	case model.DeletePod:
 		return a.deletePod(ctx, c, s)
-	case plan.DeleteClaim:
+	case model.DeleteClaim:
 		return a.deleteClaim(ctx, c, s)
-	case plan.DeleteEmptyClaim:
+	case model.DeleteEmptyClaim:
 		return a.deleteEmptyClaim(ctx, c, s.Claim)
-	case plan.CreateClaim:
+	case model.CreateClaim:
 		return a.createClaim(ctx, c, s)
-	case plan.ExpandClaim:
+	case model.ExpandClaim:
 		return a.expandClaim(ctx, c, s.Claim, s.Size)
-	case plan.ModifyClaim:
+	case model.ModifyClaim:
 		return a.modifyClaim(ctx, c, s)
-	case plan.RecreateStatefulSet:
+	case model.RecreateStatefulSet:
 		return a.orphanPods(ctx, c, s.StatefulSet)
-	case plan.CreateUpgradeBackup:
+	case model.CreateUpgradeBackup:
 		return a.createUpgradeBackup(ctx, c, s)
-	case plan.RunJob:
+	case model.RunJob:
 		return a.runJob(ctx, c, s)
-	case plan.DeleteJob:
+	case model.DeleteJob:
 		return DeleteJob(ctx, a.Objects, c.Namespace, s.Job)
 	}
 	return a.request(ctx, c, step)
@@ -131,7 +131,7 @@ func (a Actor) checkCluster(ctx context.Context, c *api.RaftCluster) error {
 
 // patchStatus applies p to the state that is persisted in the status. The write fails if another client has modified
 // the RaftCluster since it was observed.
-func (a Actor) patchStatus(ctx context.Context, c *api.RaftCluster, p plan.PatchStatus) error {
+func (a Actor) patchStatus(ctx context.Context, c *api.RaftCluster, p model.PatchStatus) error {
 	next := c.DeepCopy()
 	s := &next.Status
 	switch {
@@ -141,7 +141,7 @@ func (a Actor) patchStatus(ctx context.Context, c *api.RaftCluster, p plan.Patch
 		if s.ClusterID != "" || meta.IsStatusConditionTrue(s.Conditions, api.ConditionInitialized) {
 			return fmt.Errorf("%w: the cluster has already been bootstrapped", ErrChanged)
 		}
-		s.ClusterID = plan.ClusterIDFor(string(c.UID), p.BootstrapMember)
+		s.ClusterID = model.ClusterIDFor(string(c.UID), p.BootstrapMember)
 		if p.NewCluster {
 			s.ClusterID = a.NewClusterID()
 		}
@@ -200,21 +200,21 @@ func wrapChanged(what string, err error) error {
 }
 
 // request performs a step that consists of a request to a member's admin API.
-func (a Actor) request(ctx context.Context, c *api.RaftCluster, step plan.Step) error {
+func (a Actor) request(ctx context.Context, c *api.RaftCluster, step model.Step) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
 	members, id := admin.Client{HTTP: a.HTTP}, c.Status.ClusterID
-	var to plan.Pod
+	var to model.Pod
 	var err error
 	switch s := step.Action.(type) {
-	case plan.BootstrapCluster:
+	case model.BootstrapCluster:
 		to = s.Pod
 		err = members.Bootstrap(ctx, observe.AdminURL(to), admin.BootstrapRequest{
 			ClusterID: id,
 			MemberID:  s.Pod.Report.MemberID,
 		})
-	case plan.ChangeMembership:
+	case model.ChangeMembership:
 		// Index makes the change a compare-and-swap. "Remove C" may be safe for the observed voters A, B and C, but not
 		// after another change has removed B. The leader then rejects it, and the operator plans again.
 		to = s.Leader
@@ -225,13 +225,13 @@ func (a Actor) request(ctx context.Context, c *api.RaftCluster, step plan.Step) 
 			Promote:     s.Promote,
 			Remove:      s.Remove,
 		})
-	case plan.TransferLeadership:
+	case model.TransferLeadership:
 		to = s.Leader
 		err = members.Transfer(ctx, observe.AdminURL(to), admin.TransferRequest{
 			ClusterID: id,
 			To:        s.To.Report.MemberID,
 		})
-	case plan.OpenToClients:
+	case model.OpenToClients:
 		to = s.Leader
 		err = members.Open(ctx, observe.AdminURL(to), admin.OpenRequest{
 			ClusterID:   id,
@@ -239,16 +239,16 @@ func (a Actor) request(ctx context.Context, c *api.RaftCluster, step plan.Step) 
 			Standby:     s.Standby,
 			Migration:   s.Migration,
 		})
-	case plan.FinalizeUpgrade:
+	case model.FinalizeUpgrade:
 		to = s.Leader
 		err = members.Finalize(ctx, observe.AdminURL(to), admin.FinalizeRequest{ClusterID: id, Version: s.Version})
-	case plan.SetAccess:
+	case model.SetAccess:
 		to = s.Pod
 		err = members.SetAccess(ctx, observe.AdminURL(to), admin.AccessRequest{ClusterID: id, Access: s.Access})
-	case plan.RequestMigration:
+	case model.RequestMigration:
 		to = s.Pod
 		err = members.Migrate(ctx, observe.AdminURL(to), admin.MigrateRequest{ClusterID: id, Source: s.Source})
-	case plan.SetRole:
+	case model.SetRole:
 		to = s.Leader
 		s.Request.ClusterID = id
 		err = members.SetRole(ctx, observe.AdminURL(to), s.Request)
@@ -272,7 +272,7 @@ func (a Actor) request(ctx context.Context, c *api.RaftCluster, step plan.Step) 
 
 // annotateClaim records in the claim's annotations the ID of the member whose data the claim holds, the claim's own
 // UID, and the IDs of the abandoned clusters.
-func (a Actor) annotateClaim(ctx context.Context, c *api.RaftCluster, step plan.AnnotateClaim) error {
+func (a Actor) annotateClaim(ctx context.Context, c *api.RaftCluster, step model.AnnotateClaim) error {
 	claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: step.Claim.Name}}
 	// In a JSON merge patch, null removes the annotation. The UID in the patch acts as a precondition.
 	abandoned := "null"
@@ -295,8 +295,8 @@ func (a Actor) annotateClaim(ctx context.Context, c *api.RaftCluster, step plan.
 func (a Actor) podToStop(
 	ctx context.Context,
 	c *api.RaftCluster,
-	planned plan.Pod,
-	set *plan.StatefulSet,
+	planned model.Pod,
+	set *model.StatefulSet,
 ) (*corev1.Pod, *metav1.Preconditions, error) {
 	pod, err := a.unchangedPod(ctx, c, planned)
 	if err != nil {
@@ -313,7 +313,7 @@ func (a Actor) podToStop(
 }
 
 // deletePod deletes the Pod for which the step was planned, and never a newer Pod of the same name.
-func (a Actor) deletePod(ctx context.Context, c *api.RaftCluster, step plan.DeletePod) error {
+func (a Actor) deletePod(ctx context.Context, c *api.RaftCluster, step model.DeletePod) error {
 	pod, only, err := a.podToStop(ctx, c, step.Pod, step.StatefulSet)
 	if err != nil {
 		return err
@@ -327,7 +327,7 @@ func (a Actor) deletePod(ctx context.Context, c *api.RaftCluster, step plan.Dele
 }
 
 // evictPod evicts the Pod for which the step was planned, and never a newer Pod of the same name.
-func (a Actor) evictPod(ctx context.Context, c *api.RaftCluster, step plan.EvictPod) error {
+func (a Actor) evictPod(ctx context.Context, c *api.RaftCluster, step model.EvictPod) error {
 	pod, only, err := a.podToStop(ctx, c, step.Pod, step.StatefulSet)
 	if err != nil {
 		return err
@@ -343,7 +343,7 @@ func (a Actor) evictPod(ctx context.Context, c *api.RaftCluster, step plan.Evict
 // unchangedPod reads the planned Pod from the API server. It returns ErrChanged if this is no longer the Pod whose
 // member was observed. The IP address must match too, because the status request was sent to the observed address, and
 // may have been answered by another Pod of the same name that has taken over the address.
-func (a Actor) unchangedPod(ctx context.Context, c *api.RaftCluster, planned plan.Pod) (*corev1.Pod, error) {
+func (a Actor) unchangedPod(ctx context.Context, c *api.RaftCluster, planned model.Pod) (*corev1.Pod, error) {
 	pod := &corev1.Pod{}
 	if err := a.Live.Get(ctx, types.NamespacedName{Namespace: c.Namespace, Name: planned.Name}, pod); err != nil {
 		return nil, wrapChanged("read Pod "+planned.Name, err)
@@ -359,7 +359,7 @@ func (a Actor) unchangedPod(ctx context.Context, c *api.RaftCluster, planned pla
 
 // checkTemplate returns ErrChanged if the StatefulSet has changed since the step was planned, because the Pod would
 // then be recreated from a template that the planner has not seen.
-func (a Actor) checkTemplate(ctx context.Context, c *api.RaftCluster, planned *plan.StatefulSet) error {
+func (a Actor) checkTemplate(ctx context.Context, c *api.RaftCluster, planned *model.StatefulSet) error {
 	set := &appsv1.StatefulSet{}
 	if err := a.Live.Get(ctx, client.ObjectKeyFromObject(c), set); err != nil {
 		return wrapChanged("read the StatefulSet", err)

@@ -15,7 +15,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 	"raftsman.dev/controllers/resource"
 )
 
@@ -25,22 +25,22 @@ import (
 
 // These actions are valid for an unmodified fixture.
 var (
-	evictPod        = plan.EvictPod{Pod: plannedPod(1), StatefulSet: plannedSet()}
-	deletePod       = plan.DeletePod{Pod: plannedPod(1), StatefulSet: plannedSet()}
-	deleteUsedClaim = plan.DeleteClaim{Claim: plannedClaim(1), Pod: new(plannedPod(1))}
-	deleteFreeClaim = plan.DeleteClaim{Claim: plannedClaim(3)}
-	expandClaim     = plan.ExpandClaim{Claim: plannedClaim(1), Size: quantity.MustParse("2Gi")}
-	modifyClaim     = plan.ModifyClaim{Claim: plannedClaim(1), AttributesClass: "gold"}
-	setClaimOwner   = plan.SetClaimOwner{Claim: plannedClaim(1)}
-	scaleIn         = plan.ScaleStatefulSet{StatefulSet: plannedSet(), Replicas: 2}
-	recreateSet     = plan.RecreateStatefulSet{StatefulSet: plannedSet()}
-	applyObjects    = plan.ApplyObjects{StatefulSet: plannedSet(), Replicas: 3}
-	openToClients   = plan.OpenToClients{Leader: plannedPod(0)}
+	evictPod        = model.EvictPod{Pod: plannedPod(1), StatefulSet: plannedSet()}
+	deletePod       = model.DeletePod{Pod: plannedPod(1), StatefulSet: plannedSet()}
+	deleteUsedClaim = model.DeleteClaim{Claim: plannedClaim(1), Pod: new(plannedPod(1))}
+	deleteFreeClaim = model.DeleteClaim{Claim: plannedClaim(3)}
+	expandClaim     = model.ExpandClaim{Claim: plannedClaim(1), Size: quantity.MustParse("2Gi")}
+	modifyClaim     = model.ModifyClaim{Claim: plannedClaim(1), AttributesClass: "gold"}
+	setClaimOwner   = model.SetClaimOwner{Claim: plannedClaim(1)}
+	scaleIn         = model.ScaleStatefulSet{StatefulSet: plannedSet(), Replicas: 2}
+	recreateSet     = model.RecreateStatefulSet{StatefulSet: plannedSet()}
+	applyObjects    = model.ApplyObjects{StatefulSet: plannedSet(), Replicas: 3}
+	openToClients   = model.OpenToClients{Leader: plannedPod(0)}
 )
 
 // example is an action together with the requests that it sends if nothing has changed since the observation.
 type example struct {
-	action plan.Action
+	action model.Action
 	sends  []string
 }
 
@@ -55,7 +55,7 @@ func examples() []example {
 		{expandClaim, []string{"patch PersistentVolumeClaim data-demo-1"}},
 		{modifyClaim, []string{"patch PersistentVolumeClaim data-demo-1"}},
 		{setClaimOwner, []string{"patch PersistentVolumeClaim data-demo-1"}},
-		{plan.AnnotateClaim{Claim: plannedClaim(1)}, []string{"patch PersistentVolumeClaim data-demo-1"}},
+		{model.AnnotateClaim{Claim: plannedClaim(1)}, []string{"patch PersistentVolumeClaim data-demo-1"}},
 		{scaleIn, []string{"patch StatefulSet demo"}},
 		{recreateSet, []string{
 			"patch Pod demo-0", "patch Pod demo-1", "patch Pod demo-2", "delete StatefulSet demo if uid-set, Orphan",
@@ -64,28 +64,28 @@ func examples() []example {
 			"apply ServiceAccount", "apply Service", "apply Service", "apply PodDisruptionBudget",
 			"create Pod demo-0", "apply StatefulSet",
 		}},
-		{plan.SetMinAvailable{MinAvailable: 2}, []string{"apply PodDisruptionBudget"}},
-		{plan.PatchStatus{Initialized: true}, []string{"update the status"}},
+		{model.SetMinAvailable{MinAvailable: 2}, []string{"apply PodDisruptionBudget"}},
+		{model.PatchStatus{Initialized: true}, []string{"update the status"}},
 		{
-			plan.DeleteJob{Job: plan.Job{Name: "demo-restore", UID: "uid-demo-restore"}},
+			model.DeleteJob{Job: model.Job{Name: "demo-restore", UID: "uid-demo-restore"}},
 			[]string{"delete Job demo-restore if uid-demo-restore, Foreground"},
 		},
 		{openToClients, request},
-		{plan.BootstrapCluster{Pod: first}, request},
-		{plan.ChangeMembership{Leader: first, Remove: []string{"member-2"}}, request},
-		{plan.TransferLeadership{Leader: first, To: plannedPod(1)}, request},
-		{plan.SetAccess{Pod: first}, request},
-		{plan.RequestMigration{Pod: first}, request},
-		{plan.SetRole{Leader: first}, request},
+		{model.BootstrapCluster{Pod: first}, request},
+		{model.ChangeMembership{Leader: first, Remove: []string{"member-2"}}, request},
+		{model.TransferLeadership{Leader: first, To: plannedPod(1)}, request},
+		{model.SetAccess{Pod: first}, request},
+		{model.RequestMigration{Pod: first}, request},
+		{model.SetRole{Leader: first}, request},
 	}
 }
 
-func kind(action plan.Action) string { return plan.Step{Action: action}.Kind() }
+func kind(action model.Action) string { return model.Step{Action: action}.Kind() }
 
 // Each action sends only the expected requests. Deletions carry the UID of the observed object, and requests to members
 // use TLS and carry the cluster ID.
 func TestActionsSendExpectedRequests(t *testing.T) {
-	for _, e := range append(examples(), example{action: plan.None{}}, example{action: plan.Wait{}}) {
+	for _, e := range append(examples(), example{action: model.None{}}, example{action: model.Wait{}}) {
 		t.Run(kind(e.action), func(t *testing.T) {
 			f := newFixture(t)
 			if err := f.perform(e.action); err != nil {
@@ -131,7 +131,7 @@ func TestNoStepForAnOutdatedRaftCluster(t *testing.T) {
 // depend on that object must fail without sending anything. The first and the last case need no change, because their
 // actions already contradict the fixture, in which the claim is bound and the StatefulSet exists.
 func TestNoStepForAChangedObject(t *testing.T) {
-	type actions = []plan.Action
+	type actions = []model.Action
 	needPod := actions{evictPod, deletePod, deleteUsedClaim}
 	needClaim := actions{deleteUsedClaim, expandClaim, modifyClaim, setClaimOwner}
 	needTemplate := actions{evictPod, deletePod}
@@ -142,7 +142,7 @@ func TestNoStepForAChangedObject(t *testing.T) {
 		refused actions
 		apply   func(*fixture)
 	}{
-		{"claim has been bound", actions{plan.DeleteEmptyClaim{Claim: plannedClaim(1)}}, func(*fixture) {}},
+		{"claim has been bound", actions{model.DeleteEmptyClaim{Claim: plannedClaim(1)}}, func(*fixture) {}},
 		{"Pod recreated", needPod, func(f *fixture) { f.recreate("demo-1", &corev1.Pod{}) }},
 		{"Pod deleted", needPod, func(f *fixture) { f.remove("demo-1", &corev1.Pod{}) }},
 		{"Pod terminating", needPod, func(f *fixture) { f.terminate("demo-1", &corev1.Pod{}) }},
@@ -188,7 +188,7 @@ func TestNoStepForAChangedObject(t *testing.T) {
 		{"StatefulSet deleted", slices.Concat(needTemplate, needSize, actions{deleteFreeClaim}), func(f *fixture) {
 			f.remove("demo", &appsv1.StatefulSet{})
 		}},
-		{"StatefulSet not in the cache yet", actions{plan.ApplyObjects{Replicas: 1}}, func(*fixture) {}},
+		{"StatefulSet not in the cache yet", actions{model.ApplyObjects{Replicas: 1}}, func(*fixture) {}},
 	} {
 		for _, action := range c.refused {
 			t.Run(c.change+"/"+kind(action), func(t *testing.T) {
@@ -222,7 +222,7 @@ func TestJobStartsOnlyWhenNoMemberRuns(t *testing.T) {
 	f := newFixture(t)
 	recovery := &api.RecoveryStatus{Phase: api.PhaseRunning, Survivor: "demo-0", NewClusterID: newClusterID}
 	f.setStatus(api.RaftClusterStatus{ClusterID: clusterID, Recovery: recovery})
-	run := plan.RunJob{Member: "demo-0", Key: newClusterID}
+	run := model.RunJob{Member: "demo-0", Key: newClusterID}
 
 	// The fixture's Pods are still running.
 	f.wantRefused(run, ErrChanged)
@@ -253,7 +253,7 @@ func TestJobStartsOnlyWhenNoMemberRuns(t *testing.T) {
 
 func TestClusterIsBootstrappedOnlyOnce(t *testing.T) {
 	f := newFixture(t)
-	bootstrap := plan.PatchStatus{BootstrapMember: "member-0"}
+	bootstrap := model.PatchStatus{BootstrapMember: "member-0"}
 	f.wantRefused(bootstrap, ErrChanged) // the status already has a cluster ID
 
 	initialized := metav1.Condition{Type: api.ConditionInitialized, Status: metav1.ConditionTrue}
@@ -264,7 +264,7 @@ func TestClusterIsBootstrappedOnlyOnce(t *testing.T) {
 	f.must(f.perform(bootstrap))
 	live := &api.RaftCluster{}
 	f.get("demo", live)
-	if want := plan.ClusterIDFor(string(live.UID), "member-0"); live.Status.ClusterID != want {
+	if want := model.ClusterIDFor(string(live.UID), "member-0"); live.Status.ClusterID != want {
 		t.Errorf("ClusterID = %q, want %q", live.Status.ClusterID, want)
 	}
 }
@@ -280,7 +280,7 @@ func TestRecoveryReplacesTheClusterID(t *testing.T) {
 	}
 	f.setStatus(api.RaftClusterStatus{ClusterID: clusterID, AbandonedClusterIDs: slices.Clone(earlier)})
 
-	f.must(f.perform(plan.PatchStatus{Recovery: &api.RecoveryStatus{Phase: api.PhaseStopping}}))
+	f.must(f.perform(model.PatchStatus{Recovery: &api.RecoveryStatus{Phase: api.PhaseStopping}}))
 	if got := f.cluster.Status.ClusterID; got != clusterID {
 		t.Fatalf("ClusterID while stopping = %s, want the old ID %s", got, clusterID)
 	}
@@ -290,7 +290,7 @@ func TestRecoveryReplacesTheClusterID(t *testing.T) {
 
 	starting := f.cluster.Status.Recovery.DeepCopy()
 	starting.Phase = api.PhaseStarting
-	f.must(f.perform(plan.PatchStatus{Recovery: starting}))
+	f.must(f.perform(model.PatchStatus{Recovery: starting}))
 	if got := f.cluster.Status.ClusterID; got != newClusterID {
 		t.Errorf("ClusterID while starting = %s, want the new ID %s", got, newClusterID)
 	}
@@ -306,7 +306,7 @@ func TestErrorsMatchRetrySentinel(t *testing.T) {
 	forbidden := apierrors.NewForbidden(pods, "demo", errors.New("quota"))
 	for _, c := range []struct {
 		name   string
-		action plan.Action
+		action model.Action
 		cause  error
 		want   error
 	}{

@@ -25,7 +25,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 	"raftsman.dev/controllers/resource"
 )
 
@@ -109,13 +109,13 @@ func objects() []client.Object {
 	return all
 }
 
-func plannedSet() *plan.StatefulSet {
-	return &plan.StatefulSet{Replicas: 3, UID: "uid-set", Generation: 1, Storage: quantity.MustParse("1Gi")}
+func plannedSet() *model.StatefulSet {
+	return &model.StatefulSet{Replicas: 3, UID: "uid-set", Generation: 1, Storage: quantity.MustParse("1Gi")}
 }
 
-func plannedPod(n int) plan.Pod {
+func plannedPod(n int) model.Pod {
 	name := fmt.Sprint("demo-", n)
-	return plan.Pod{
+	return model.Pod{
 		Name:   name,
 		UID:    "uid-" + name,
 		IP:     fmt.Sprint("192.0.2.", n),
@@ -123,10 +123,10 @@ func plannedPod(n int) plan.Pod {
 	}
 }
 
-func plannedClaim(n int) plan.Claim {
+func plannedClaim(n int) model.Claim {
 	pod := plannedPod(n)
 	name := resource.ClaimName(pod.Name)
-	return plan.Claim{Name: name, UID: "uid-" + name, Pod: pod.Name, MemberID: pod.Report.MemberID}
+	return model.Claim{Name: name, UID: "uid-" + name, Pod: pod.Name, MemberID: pod.Report.MemberID}
 }
 
 // cachedClient returns a client that reads from cache, writes to the API server, and records its writes in f.sent. The
@@ -206,12 +206,12 @@ func (f *fixture) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), err
 }
 
-func (f *fixture) perform(action plan.Action) error {
-	return f.actor.Perform(f.t.Context(), f.cluster, plan.Step{Action: action})
+func (f *fixture) perform(action model.Action) error {
+	return f.actor.Perform(f.t.Context(), f.cluster, model.Step{Action: action})
 }
 
 // wantRefused checks that action fails with the error want, and that nothing was sent.
-func (f *fixture) wantRefused(action plan.Action, want error) {
+func (f *fixture) wantRefused(action model.Action, want error) {
 	f.t.Helper()
 	if err := f.perform(action); !errors.Is(err, want) {
 		f.t.Errorf("%T: error = %v, want %q", action, err, want)

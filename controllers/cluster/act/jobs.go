@@ -13,24 +13,24 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 	"raftsman.dev/controllers/resource"
 )
 
 // runJob creates the Job for a restore or a recovery. The Job modifies a member's volume, so runJob first confirms with
 // the API server that no member is running or about to start.
-func (a Actor) runJob(ctx context.Context, c *api.RaftCluster, step plan.RunJob) error {
+func (a Actor) runJob(ctx context.Context, c *api.RaftCluster, step model.RunJob) error {
 	if err := c.Spec.CheckJobTemplates(); err != nil {
 		return fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
-	if err := a.checkUnused(ctx, c, plan.Claim{Name: resource.ClaimName(step.Member), Pod: step.Member}); err != nil {
+	if err := a.checkUnused(ctx, c, model.Claim{Name: resource.ClaimName(step.Member), Pod: step.Member}); err != nil {
 		return err
 	}
 	pods, err := a.livePods(ctx, c)
 	if err != nil {
 		return err
 	}
-	isMember := func(p corev1.Pod) bool { return plan.Spec{Name: c.Name}.Ordinal(p.Name) >= 0 }
+	isMember := func(p corev1.Pod) bool { return model.Spec{Name: c.Name}.Ordinal(p.Name) >= 0 }
 	if slices.ContainsFunc(pods, isMember) {
 		return fmt.Errorf("%w: the Pod of a member still exists", ErrChanged)
 	}
@@ -55,7 +55,7 @@ func (a Actor) runJob(ctx context.Context, c *api.RaftCluster, step plan.RunJob)
 
 // DeleteJob deletes the observed Job j with foreground deletion, so that the Job disappears only after its Pods. A
 // missing Job is not an error. The error matches ErrChanged if the Job was recreated.
-func DeleteJob(ctx context.Context, objects client.Writer, namespace string, j plan.Job) error {
+func DeleteJob(ctx context.Context, objects client.Writer, namespace string, j model.Job) error {
 	job := &batchv1.Job{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: j.Name}}
 	err := objects.Delete(ctx, job, client.Preconditions{UID: new(types.UID(j.UID))},
 		client.PropagationPolicy(metav1.DeletePropagationForeground))
@@ -64,7 +64,7 @@ func DeleteJob(ctx context.Context, objects client.Writer, namespace string, j p
 
 // SuspendJob suspends the observed Job j, unless it is already suspended. The error matches ErrChanged if the Job is
 // missing.
-func SuspendJob(ctx context.Context, objects client.Writer, namespace string, j plan.Job) error {
+func SuspendJob(ctx context.Context, objects client.Writer, namespace string, j model.Job) error {
 	if j.Suspended {
 		return nil
 	}
@@ -91,7 +91,7 @@ const maxAbandoned = 8
 //	Starting                the Job has succeeded, and the new ID becomes the cluster ID
 //
 // The cluster ID thus changes in the same status write that records the end of the Job.
-func (a Actor) patchJobs(s *api.RaftClusterStatus, p plan.PatchStatus) {
+func (a Actor) patchJobs(s *api.RaftClusterStatus, p model.PatchStatus) {
 	if p.AbandonedClusters != nil {
 		s.AbandonedClusterIDs = p.AbandonedClusters
 	}

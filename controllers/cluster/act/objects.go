@@ -15,15 +15,15 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 	"raftsman.dev/controllers/cluster/observe"
 	"raftsman.dev/controllers/cluster/ownership"
-	"raftsman.dev/controllers/cluster/plan"
 	"raftsman.dev/controllers/resource"
 )
 
 // applyObjects applies all objects of the RaftCluster with server-side apply. If one object is rejected, it still
 // applies the others. The planner's step overrides the spec's image and sizes, which may not be safe to apply yet.
-func (a Actor) applyObjects(ctx context.Context, c *api.RaftCluster, step plan.ApplyObjects) (err error) {
+func (a Actor) applyObjects(ctx context.Context, c *api.RaftCluster, step model.ApplyObjects) (err error) {
 	if _, err := a.unchangedSize(ctx, c, step.StatefulSet); err != nil {
 		return err
 	}
@@ -95,7 +95,7 @@ func (a Actor) setMinAvailable(ctx context.Context, c *api.RaftCluster, minAvail
 
 // scaleStatefulSet changes only the StatefulSet's replica count. It does not apply the template from the current spec,
 // because members must be able to come back even if the API server rejects that template.
-func (a Actor) scaleStatefulSet(ctx context.Context, c *api.RaftCluster, step plan.ScaleStatefulSet) error {
+func (a Actor) scaleStatefulSet(ctx context.Context, c *api.RaftCluster, step model.ScaleStatefulSet) error {
 	set, err := a.unchangedSize(ctx, c, step.StatefulSet)
 	if err != nil {
 		return err
@@ -126,7 +126,7 @@ func (a Actor) RetryCreation(ctx context.Context, c *api.RaftCluster, at string)
 func (a Actor) unchangedSize(
 	ctx context.Context,
 	c *api.RaftCluster,
-	planned *plan.StatefulSet,
+	planned *model.StatefulSet,
 ) (*appsv1.StatefulSet, error) {
 	set := &appsv1.StatefulSet{}
 	err := a.Live.Get(ctx, client.ObjectKeyFromObject(c), set)
@@ -147,7 +147,7 @@ func (a Actor) unchangedSize(
 	return set, nil
 }
 
-func hasSize(set *appsv1.StatefulSet, planned *plan.StatefulSet) bool {
+func hasSize(set *appsv1.StatefulSet, planned *model.StatefulSet) bool {
 	sameReplicas := set.Spec.Replicas != nil && *set.Spec.Replicas == planned.Replicas
 	return sameReplicas && planned.Storage.Equal(observe.VolumeSize(set))
 }

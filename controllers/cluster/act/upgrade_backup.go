@@ -8,14 +8,14 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 	"raftsman.dev/controllers/cluster/observe"
-	"raftsman.dev/controllers/cluster/plan"
 	"raftsman.dev/controllers/resource"
 )
 
 // createUpgradeBackup creates the RaftBackup for an upgrade. Each has a new name, so it first asks the API server
 // whether the cache has missed one.
-func (a Actor) createUpgradeBackup(ctx context.Context, c *api.RaftCluster, step plan.CreateUpgradeBackup) error {
+func (a Actor) createUpgradeBackup(ctx context.Context, c *api.RaftCluster, step model.CreateUpgradeBackup) error {
 	newest, err := observe.UpgradeBackup(ctx, a.Live, c)
 	if err != nil {
 		return err

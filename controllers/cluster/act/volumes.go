@@ -15,8 +15,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 	"raftsman.dev/controllers/cluster/observe"
-	"raftsman.dev/controllers/cluster/plan"
 	"raftsman.dev/controllers/resource"
 )
 
@@ -25,7 +25,7 @@ import (
 func (a Actor) unchangedClaim(
 	ctx context.Context,
 	c *api.RaftCluster,
-	planned plan.Claim,
+	planned model.Claim,
 ) (*corev1.PersistentVolumeClaim, error) {
 	claim := &corev1.PersistentVolumeClaim{}
 	if err := a.Live.Get(ctx, types.NamespacedName{Namespace: c.Namespace, Name: planned.Name}, claim); err != nil {
@@ -39,7 +39,7 @@ func (a Actor) unchangedClaim(
 
 // setClaimOwner sets the owner references and labels that determine what may delete the claim (see
 // resource.WithRetention).
-func (a Actor) setClaimOwner(ctx context.Context, c *api.RaftCluster, planned plan.Claim) error {
+func (a Actor) setClaimOwner(ctx context.Context, c *api.RaftCluster, planned model.Claim) error {
 	claim, err := a.unchangedClaim(ctx, c, planned)
 	if err != nil {
 		return err
@@ -50,7 +50,7 @@ func (a Actor) setClaimOwner(ctx context.Context, c *api.RaftCluster, planned pl
 }
 
 // createClaim creates a member's claim. It returns ErrChanged if the claim already exists.
-func (a Actor) createClaim(ctx context.Context, c *api.RaftCluster, step plan.CreateClaim) error {
+func (a Actor) createClaim(ctx context.Context, c *api.RaftCluster, step model.CreateClaim) error {
 	claim := resource.Claim(c, step.Member, step.Size)
 	err := a.Objects.Create(ctx, claim, client.FieldOwner(resource.FieldOwner))
 	if apierrors.IsAlreadyExists(err) {
@@ -60,7 +60,7 @@ func (a Actor) createClaim(ctx context.Context, c *api.RaftCluster, step plan.Cr
 }
 
 // expandClaim raises the requested size of the observed claim.
-func (a Actor) expandClaim(ctx context.Context, c *api.RaftCluster, planned plan.Claim, size quantity.Quantity) error {
+func (a Actor) expandClaim(ctx context.Context, c *api.RaftCluster, planned model.Claim, size quantity.Quantity) error {
 	claim, err := a.unchangedClaim(ctx, c, planned)
 	if err != nil {
 		return err
@@ -78,7 +78,7 @@ func (a Actor) expandClaim(ctx context.Context, c *api.RaftCluster, planned plan
 }
 
 // modifyClaim sets the VolumeAttributesClass of the observed claim.
-func (a Actor) modifyClaim(ctx context.Context, c *api.RaftCluster, step plan.ModifyClaim) error {
+func (a Actor) modifyClaim(ctx context.Context, c *api.RaftCluster, step model.ModifyClaim) error {
 	claim, err := a.unchangedClaim(ctx, c, step.Claim)
 	if err != nil {
 		return err
@@ -110,7 +110,7 @@ func (a Actor) modifyClaim(ctx context.Context, c *api.RaftCluster, step plan.Mo
 //
 // If step.Pod is set, the member was removed or its data is not needed, and that Pod may still be running. Otherwise
 // the claim's Pod must no longer exist, and the StatefulSet must not be about to recreate it.
-func (a Actor) deleteClaim(ctx context.Context, c *api.RaftCluster, step plan.DeleteClaim) error {
+func (a Actor) deleteClaim(ctx context.Context, c *api.RaftCluster, step model.DeleteClaim) error {
 	claim, err := a.unchangedClaim(ctx, c, step.Claim)
 	if err != nil {
 		return err
@@ -136,7 +136,7 @@ func (a Actor) deleteClaim(ctx context.Context, c *api.RaftCluster, step plan.De
 }
 
 // deleteEmptyClaim deletes the planned claim, unless it has been bound to a volume since it was observed.
-func (a Actor) deleteEmptyClaim(ctx context.Context, c *api.RaftCluster, planned plan.Claim) error {
+func (a Actor) deleteEmptyClaim(ctx context.Context, c *api.RaftCluster, planned model.Claim) error {
 	claim, err := a.unchangedClaim(ctx, c, planned)
 	if err != nil {
 		return err
@@ -150,7 +150,7 @@ func (a Actor) deleteEmptyClaim(ctx context.Context, c *api.RaftCluster, planned
 }
 
 // checkUnused returns an error if the claim's Pod exists, or if the StatefulSet is about to create that Pod.
-func (a Actor) checkUnused(ctx context.Context, c *api.RaftCluster, claim plan.Claim) error {
+func (a Actor) checkUnused(ctx context.Context, c *api.RaftCluster, claim model.Claim) error {
 	pod := &corev1.Pod{}
 	err := a.Live.Get(ctx, types.NamespacedName{Namespace: c.Namespace, Name: claim.Pod}, pod)
 	if err == nil {
@@ -164,7 +164,7 @@ func (a Actor) checkUnused(ctx context.Context, c *api.RaftCluster, claim plan.C
 	if err := a.Live.Get(ctx, client.ObjectKeyFromObject(c), set); err != nil {
 		return wrapChanged("read the StatefulSet", err)
 	}
-	if set.Spec.Replicas == nil || (plan.Spec{Name: c.Name}).Ordinal(claim.Pod) < *set.Spec.Replicas {
+	if set.Spec.Replicas == nil || (model.Spec{Name: c.Name}).Ordinal(claim.Pod) < *set.Spec.Replicas {
 		return fmt.Errorf("%w: the StatefulSet needs Pod %s", ErrChanged, claim.Pod)
 	}
 	return nil
@@ -172,7 +172,7 @@ func (a Actor) checkUnused(ctx context.Context, c *api.RaftCluster, claim plan.C
 
 // orphanPods deletes the observed StatefulSet without its dependents. The Pods keep running, and the StatefulSet that
 // is applied next adopts them.
-func (a Actor) orphanPods(ctx context.Context, c *api.RaftCluster, planned *plan.StatefulSet) error {
+func (a Actor) orphanPods(ctx context.Context, c *api.RaftCluster, planned *model.StatefulSet) error {
 	set, err := a.unchangedSize(ctx, c, planned)
 	if err != nil {
 		return err

@@ -6,18 +6,18 @@ import (
 	"k8s.io/utils/ptr"
 
 	"raftsman.dev/api/pki"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // This file decides what clients without credentials may do. Only spec.anonymousAccess gives them the keys, and only
 // spec.anonymousMetrics gives them the metrics.
 
 // authentication returns the authentication setting that the members should have.
-func (in Input) authentication() plan.Authentication {
+func (in Input) authentication() model.Authentication {
 	if ptr.Deref(in.Cluster.Spec.AnonymousAccess, false) {
-		return plan.AuthenticationOff
+		return model.AuthenticationOff
 	}
-	return plan.AuthenticationOn
+	return model.AuthenticationOn
 }
 
 // settleAnonymous records who may read the metrics. Call it after the client mode has been chosen.
@@ -38,7 +38,7 @@ func (s *State) settleAnonymous(in Input) {
 }
 
 // describeAnonymous adds to t the wanted authentication setting, and whether the metrics need a certificate.
-func (s *State) describeAnonymous(in Input, t *plan.TLS) {
+func (s *State) describeAnonymous(in Input, t *model.TLS) {
 	t.Authentication = in.authentication()
 	t.Status.AnonymousMetrics = ptr.Deref(s.Grants.AnonymousMetrics, s.Mode != pki.ModeRequire)
 	if s.ChangingMetrics && t.Pending == "" {
@@ -47,8 +47,8 @@ func (s *State) describeAnonymous(in Input, t *plan.TLS) {
 }
 
 // anyAuthEnabled reports whether a responding member has authentication enabled.
-func anyAuthEnabled(seen plan.Observation) bool {
-	return slices.ContainsFunc(seen.Pods, func(p plan.Pod) bool {
+func anyAuthEnabled(seen model.Observation) bool {
+	return slices.ContainsFunc(seen.Pods, func(p model.Pod) bool {
 		return p.Report != nil && p.Report.Access != nil && p.Report.Access.Enabled
 	})
 }

@@ -6,13 +6,13 @@ import (
 
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 const openMetrics, closedMetrics = true, false
 
 // wantAnonymous settles the world, and checks the wanted authentication setting and who may read the metrics.
-func (w *world) wantAnonymous(when string, setting plan.Authentication, metrics bool) {
+func (w *world) wantAnonymous(when string, setting model.Authentication, metrics bool) {
 	w.t.Helper()
 	w.settle()
 	if got := w.tls.Authentication; got != setting {
@@ -43,14 +43,14 @@ func TestClientModeOpensNothing(t *testing.T) {
 	for _, mode := range []api.TLSMode{api.TLSAllow, api.TLSDisable} {
 		created := newWorld(t)
 		created.Cluster.Spec.TLS.Clients = mode
-		created.wantAnonymous("a new cluster", plan.AuthenticationOn, closedMetrics)
+		created.wantAnonymous("a new cluster", model.AuthenticationOn, closedMetrics)
 		created.stored = nil
-		created.wantAnonymous("after the loss of the state", plan.AuthenticationOn, closedMetrics)
+		created.wantAnonymous("after the loss of the state", model.AuthenticationOn, closedMetrics)
 
 		changed := newRunningWorld(t)
 		changed.auth = true
 		changed.Cluster.Spec.TLS.Clients = mode
-		changed.wantAnonymous("after a change from Require", plan.AuthenticationOn, closedMetrics)
+		changed.wantAnonymous("after a change from Require", model.AuthenticationOn, closedMetrics)
 		changed.wantMode(pki.Mode(mode))
 	}
 }
@@ -76,7 +76,7 @@ func TestAnonymousSettingsLastWhileTheyAreInTheSpec(t *testing.T) {
 	if !strings.Contains(w.tls.Pending, "metrics") {
 		t.Errorf("Pending before the members have loaded the setting = %q, want it to mention metrics", w.tls.Pending)
 	}
-	w.wantAnonymous("with anonymousMetrics", plan.AuthenticationOn, openMetrics)
+	w.wantAnonymous("with anonymousMetrics", model.AuthenticationOn, openMetrics)
 	w.wantMode(pki.ModeRequire)
 	if w.tls.Pending != "" {
 		t.Errorf("Pending = %q, want none", w.tls.Pending)
@@ -85,10 +85,10 @@ func TestAnonymousSettingsLastWhileTheyAreInTheSpec(t *testing.T) {
 	spec.AnonymousMetrics = nil
 	spec.AnonymousAccess = new(true)
 	spec.TLS.Clients = api.TLSAllow
-	w.wantAnonymous("with anonymousAccess", plan.AuthenticationOff, closedMetrics)
+	w.wantAnonymous("with anonymousAccess", model.AuthenticationOff, closedMetrics)
 
 	spec.AnonymousAccess = nil
-	w.wantAnonymous("without both", plan.AuthenticationOn, closedMetrics)
+	w.wantAnonymous("without both", model.AuthenticationOn, closedMetrics)
 }
 
 // A stored state may leave the keys and the metrics open although the spec does not ask for that. Only the spec counts.
@@ -107,7 +107,7 @@ func TestStoredStateOpensNothing(t *testing.T) {
 	w.Directory = s.Directory()
 	w.loadSecrets()
 
-	w.wantAnonymous("with an open state", plan.AuthenticationOn, closedMetrics)
+	w.wantAnonymous("with an open state", model.AuthenticationOn, closedMetrics)
 	if !Decode(w.stored).Authenticates {
 		t.Error("Authenticates = false, so a rollback of the operator could leave the cluster open")
 	}

@@ -15,7 +15,7 @@ import (
 
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // maxPlainTextClients is the maximum length of status.tls.plainTextClients.
@@ -28,10 +28,10 @@ const maxPlainTextClients = 32
 // A change reaches the members in stages. The operator stores it in s and writes it to the members' Secret, and each
 // member later reports that it has loaded the new files. The client TLS mode therefore has three values: wanted by the
 // spec, written to the members' Secret (s.Mode), and confirmed by all members (s.ConfirmedMode).
-func Describe(s *State, in Input) plan.TLS {
+func Describe(s *State, in Input) model.TLS {
 	// Keep the client mode in the status even if the state is lost, because firstMode recovers the mode from there.
 	last := in.Cluster.Status.TLS
-	t := plan.TLS{Status: api.TLSStatus{Clients: last.Clients, AnonymousMetrics: last.AnonymousMetrics}}
+	t := model.TLS{Status: api.TLSStatus{Clients: last.Clients, AnonymousMetrics: last.AnonymousMetrics}}
 	provided := in.userSecrets()
 	if s == nil {
 		provided.checkSource(in, nil)
@@ -67,7 +67,7 @@ func Describe(s *State, in Input) plan.TLS {
 }
 
 // describeModes adds the client TLS mode to t. A change is pending until its three values agree.
-func (s *State) describeModes(in Input, t *plan.TLS) {
+func (s *State) describeModes(in Input, t *model.TLS) {
 	want := wantedMode(in.Cluster)
 	t.PublishedClients = api.TLSMode(s.Mode)
 	t.Clients = api.TLSMode(s.ConfirmedMode)
@@ -79,7 +79,7 @@ func (s *State) describeModes(in Input, t *plan.TLS) {
 
 // warnAboutUserCAs warns about each user-provided Secret whose CAs are all overdue, which means in the last sixth of
 // their lifetime. If one CA is not overdue, the user has already added a successor.
-func warnAboutUserCAs(t *plan.TLS, now time.Time, secrets ...userSecret) {
+func warnAboutUserCAs(t *model.TLS, now time.Time, secrets ...userSecret) {
 	notOverdue := func(c *x509.Certificate) bool { return !overdue(c, now) }
 	for _, secret := range secrets {
 		if secret.usable() && !slices.ContainsFunc(secret.cas, notOverdue) {
@@ -92,7 +92,7 @@ func warnAboutUserCAs(t *plan.TLS, now time.Time, secrets ...userSecret) {
 // reportSecretErrors adds the errors from reading user-provided Secrets to t, and skips nil errors. An invalid Secret
 // rejects the spec. A Secret that the API server failed to return may be valid, so it only causes a warning. It is also
 // pending, because its content may not be in effect.
-func reportSecretErrors(t *plan.TLS, errs ...error) {
+func reportSecretErrors(t *model.TLS, errs ...error) {
 	for _, err := range errs {
 		switch {
 		case errors.Is(err, errUnreadable):
@@ -110,7 +110,7 @@ func reportSecretErrors(t *plan.TLS, errs ...error) {
 //     members' Secret, and in.Published is the content of the client Secrets.
 //  2. A member has not loaded its Secret. describeExpiry then assumes that the member still uses the last certificates
 //     that all members had loaded, which expire at s.ConfirmedExpiry.
-func (s *State) describeExpiry(in Input, t *plan.TLS) {
+func (s *State) describeExpiry(in Input, t *model.TLS) {
 	inUse := map[string][]byte{
 		"the members' certificate": in.Directory[pki.FileMemberCert],
 		"the server certificate":   in.Directory[pki.FileServerCert],
@@ -221,7 +221,7 @@ func (s *State) waitingFor(in Input) string {
 }
 
 // plainTextClients returns the sorted addresses of the clients that members report as connected without TLS.
-func plainTextClients(seen plan.Observation) (addresses []string) {
+func plainTextClients(seen model.Observation) (addresses []string) {
 	for _, p := range seen.Pods {
 		if p.Report != nil && p.Report.TLS != nil {
 			for _, c := range p.Report.TLS.PlainClients {

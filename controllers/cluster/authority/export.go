@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"raftsman.dev/api/pki"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // A standby, a restored cluster and the target of a move must admit the clients of their source, and those clients must
@@ -146,7 +146,7 @@ func union(old, added []string) []string {
 }
 
 // describeImport keeps the cluster from being ready while an import cannot be applied. s may be nil.
-func (s *State) describeImport(in Input, t *plan.TLS) {
+func (s *State) describeImport(in Input, t *model.TLS) {
 	err := s.CheckImport(in)
 	switch {
 	case err == nil:

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"raftsman.dev/api/pki"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // Client certificates are revoked through grants. A holder is a client Secret or a ServiceAccount to which the spec
@@ -150,7 +150,7 @@ func (s *State) revocationWaitsFor(in Input) string {
 }
 
 // describeRevocation marks t as pending while a revocation has not taken effect on all members.
-func (s *State) describeRevocation(in Input, t *plan.TLS) {
+func (s *State) describeRevocation(in Input, t *model.TLS) {
 	if reason := s.revocationWaitsFor(in); reason != "" {
 		t.Revoking = "revoking client certificates: " + reason
 		t.Pending = t.Revoking

@@ -6,7 +6,7 @@ import (
 
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // Data is the contents of a Secret.
@@ -47,7 +47,7 @@ const (
 // Input is everything that Next and Describe depend on, apart from the State.
 type Input struct {
 	Cluster *api.RaftCluster
-	Seen    plan.Observation
+	Seen    model.Observation
 	// Hosts are the DNS names and IP addresses for the server certificate.
 	Hosts []string
 	// Clients are the client certificates to issue, keyed by Secret name.
@@ -119,7 +119,7 @@ func hasServiceAccounts(c *api.RaftCluster) bool {
 }
 
 // Uses reports whether the member in Pod p has loaded the TLS directory with the given digest.
-func Uses(p plan.Pod, digest string) bool {
+func Uses(p model.Pod, digest string) bool {
 	return p.Report != nil && p.Report.TLS != nil && p.Report.TLS.Digest == digest
 }
 
@@ -128,7 +128,7 @@ func Uses(p plan.Pod, digest string) bool {
 func (in Input) awaited(digest string) (names []string) {
 	if set := in.Seen.StatefulSet; set != nil {
 		for n := range set.Replicas {
-			names = append(names, plan.Spec{Name: in.Cluster.Name}.Pod(n))
+			names = append(names, model.Spec{Name: in.Cluster.Name}.Pod(n))
 		}
 	}
 	for _, p := range in.Seen.Pods {

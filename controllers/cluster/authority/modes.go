@@ -6,7 +6,7 @@ import (
 
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // clientModes are the TLS modes of the client port, from the most open to the strictest: Disable accepts only plain
@@ -62,7 +62,7 @@ func (s *State) advanceMode(in Input) {
 // until all members have confirmed the current mode, because Require may have locked clients out.
 func (s *State) mayLeaveRequire(in Input) bool {
 	// Without authentication, a plain-text client has full access. The spec must have asked for that.
-	authIsAsWanted := authDisabled(in.Seen) == (in.authentication() == plan.AuthenticationOff)
+	authIsAsWanted := authDisabled(in.Seen) == (in.authentication() == model.AuthenticationOff)
 	// The NetworkPolicy for Require may admit all sources, so it must be replaced first.
 	return authIsAsWanted && !in.Seen.PolicyOutdated()
 }
@@ -80,7 +80,7 @@ func nextMode(confirmed, current, want pki.Mode) pki.Mode {
 }
 
 // authDisabled reports whether there is a leader and no responding member has authentication enabled.
-func authDisabled(seen plan.Observation) bool {
+func authDisabled(seen model.Observation) bool {
 	_, hasLeader := seen.Leader()
 	return hasLeader && !anyAuthEnabled(seen)
 }

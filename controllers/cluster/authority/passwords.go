@@ -10,7 +10,7 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"raftsman.dev/api/textfile"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 const (
@@ -97,7 +97,7 @@ func (s *State) hashPasswords(in Input) error {
 }
 
 // describePasswords adds the stored hashes to t, and reports passwords that are unusable or not hashed yet.
-func (s *State) describePasswords(in Input, t *plan.TLS) {
+func (s *State) describePasswords(in Input, t *model.TLS) {
 	t.Passwords.Hashes = map[string]string{}
 	for user := range in.Cluster.Passwords() {
 		t.Passwords.Hashes[user] = s.Passwords[user].Hash

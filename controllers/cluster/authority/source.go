@@ -11,7 +11,7 @@ import (
 
 	"raftsman.dev/api/pki"
 	"raftsman.dev/api/textfile"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // spec.tls.clientCASecretName may hold the client CA of another RaftCluster, the source. Trusting that CA
@@ -106,7 +106,7 @@ func (s *State) adoptSource(provided userSecrets) {
 }
 
 // describeSource warns if members accept certificates that the source may have revoked.
-func (s *State) describeSource(provided userSecrets, t *plan.TLS) {
+func (s *State) describeSource(provided userSecrets, t *model.TLS) {
 	isForeign := func(ca *x509.Certificate) bool { return !ca.Equal(s.ClientIssuer.CA.Certificate) }
 	if s.Grants.Source == nil && slices.ContainsFunc(provided.lacksSourceRevocations(), isForeign) {
 		t.Warn(fmt.Sprintf("check Secret %s: %v", provided.clientCA.name, errNoSourceGrants))

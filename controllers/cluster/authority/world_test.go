@@ -14,7 +14,7 @@ import (
 	"raftsman.dev/api/admin"
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 const (
@@ -45,7 +45,7 @@ type world struct {
 	// auth is true if the members report that authentication is enabled.
 	auth bool
 	// tls is the result of Describe in the last reconcile.
-	tls plan.TLS
+	tls model.TLS
 }
 
 func newWorld(t *testing.T) *world {
@@ -55,9 +55,9 @@ func newWorld(t *testing.T) *world {
 			Cluster: &api.RaftCluster{
 				ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "demo", Annotations: map[string]string{}},
 			},
-			Seen: plan.Observation{
-				StatefulSet: &plan.StatefulSet{Replicas: 3},
-				Persisted:   plan.PersistedState{ClusterID: "c"},
+			Seen: model.Observation{
+				StatefulSet: &model.StatefulSet{Replicas: 3},
+				Persisted:   model.PersistedState{ClusterID: "c"},
 			},
 			Hosts:       []string{"demo"},
 			Clients:     map[string]pki.Leaf{clientName: {CommonName: "root", Client: true}},
@@ -83,7 +83,7 @@ func (w *world) storeNextState() {
 	// the existence of a leader matters here.
 	w.Seen.Pods = nil
 	for i, files := range w.members[:w.Seen.StatefulSet.Replicas] {
-		p := plan.Pod{Name: fmt.Sprint("demo-", i)}
+		p := model.Pod{Name: fmt.Sprint("demo-", i)}
 		if i >= w.down {
 			p.Report = &admin.Status{
 				State:      admin.StateJoined,

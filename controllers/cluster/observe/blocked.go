@@ -19,7 +19,7 @@ import (
 	"raftsman.dev/api/admin"
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 	"raftsman.dev/controllers/resource"
 )
 
@@ -86,7 +86,7 @@ func (o Observer) blockedPods(ctx context.Context, s *Observation) {
 		if exists && isFirstBlocked {
 			s.Seen.Pods[i].UnreachableReason = ""
 		}
-		s.Seen.Blocked = append(s.Seen.Blocked, plan.BlockedPod{
+		s.Seen.Blocked = append(s.Seen.Blocked, model.BlockedPod{
 			Name:      name,
 			Reason:    advice + why,
 			SettingUp: exists && isSettingUp(&s.pods[i], time.Now()),
@@ -125,7 +125,7 @@ func isSettingUp(p *corev1.Pod, now time.Time) bool {
 // foreignClaimAdvice returns a prefix for the blocked Pod's reason if the Pod's claim may belong to another program,
 // and "" otherwise.
 func (s *Observation) foreignClaimAdvice(pod string) string {
-	if !slices.ContainsFunc(s.Seen.Claims, func(c plan.Claim) bool { return c.Pod == pod && c.Foreign }) {
+	if !slices.ContainsFunc(s.Seen.Claims, func(c model.Claim) bool { return c.Pod == pod && c.Foreign }) {
 		return ""
 	}
 	return fmt.Sprintf("claim %s already existed; if it belongs to another program, such as etcd, "+
@@ -179,7 +179,7 @@ func (o Observer) notStartedReason(ctx context.Context, s *Observation, name str
 		return lastWarning(o.creationEvents(ctx, s, name))
 	}
 
-	c := slices.IndexFunc(s.Seen.Claims, func(c plan.Claim) bool { return c.Pod == name })
+	c := slices.IndexFunc(s.Seen.Claims, func(c model.Claim) bool { return c.Pod == name })
 	if c >= 0 && !s.Seen.Claims[c].Bound {
 		if why := lastWarning(listEvents(ctx, o.Live, s.Cluster.Namespace, s.Seen.Claims[c].UID)); why != "" {
 			return fmt.Sprintf("no volume for claim %s: %s", resource.ClaimName(name), why)

@@ -15,7 +15,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // eventReader is a fake reader that lists events by the UID of the involved object, and counts the queries.
@@ -201,7 +201,7 @@ func TestBlockedPodsReportKubernetesReason(t *testing.T) {
 
 				// The operator asks Kubernetes to retry the creation only if the Pod does not exist.
 				wantDue := len(c.pods) == 0
-				if _, due := plan.CreationRetry(s.Seen, time.Now()); due != wantDue {
+				if _, due := model.CreationRetry(s.Seen, time.Now()); due != wantDue {
 					t.Errorf("CreationRetry: due = %t, want %t", due, wantDue)
 				}
 			}
@@ -314,12 +314,12 @@ func TestPodThatGetsNoNodeIsBlockedWithoutAWarning(t *testing.T) {
 
 // observationOf returns the observation of a StatefulSet with one replica, the given Pods (none or one), and a claim.
 func observationOf(pods []corev1.Pod, bound bool) *Observation {
-	s := &Observation{Cluster: &api.RaftCluster{}, Want: plan.Spec{Name: "demo", Replicas: 1}, pods: pods}
+	s := &Observation{Cluster: &api.RaftCluster{}, Want: model.Spec{Name: "demo", Replicas: 1}, pods: pods}
 	s.set = &appsv1.StatefulSet{}
-	s.Seen.StatefulSet = &plan.StatefulSet{Replicas: 1, UID: "set"}
-	s.Seen.Claims = []plan.Claim{{Name: "data-demo-0", Pod: "demo-0", UID: "claim", Bound: bound}}
+	s.Seen.StatefulSet = &model.StatefulSet{Replicas: 1, UID: "set"}
+	s.Seen.Claims = []model.Claim{{Name: "data-demo-0", Pod: "demo-0", UID: "claim", Bound: bound}}
 	for i := range pods {
-		s.Seen.Pods = append(s.Seen.Pods, plan.Pod{
+		s.Seen.Pods = append(s.Seen.Pods, model.Pod{
 			Name:              pods[i].Name,
 			UID:               string(pods[i].UID),
 			UnreachableReason: unreachableReason(&pods[i]),

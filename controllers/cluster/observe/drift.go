@@ -17,8 +17,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 	"raftsman.dev/controllers/cluster/ownership"
-	"raftsman.dev/controllers/cluster/plan"
 	"raftsman.dev/controllers/resource"
 )
 
@@ -85,7 +85,7 @@ func (o Observer) objects(ctx context.Context, s *Observation) error {
 			}
 		}
 		if why != "" {
-			s.Seen.Outdated = append(s.Seen.Outdated, plan.OutdatedObject{
+			s.Seen.Outdated = append(s.Seen.Outdated, model.OutdatedObject{
 				Kind:   kind,
 				Name:   want.GetName(),
 				Reason: why,

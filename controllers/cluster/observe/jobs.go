@@ -16,7 +16,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 	"raftsman.dev/controllers/resource"
 )
 
@@ -30,12 +30,12 @@ const maxStartDelay = 5 * time.Minute
 // Job reads the named Job and its Pods from the API server, and summarizes them for the planner. It returns nil if the
 // Job does not exist, and the API server's error if the Job or its Pods cannot be read. Jobs are rare, so they are not
 // cached.
-func Job(ctx context.Context, live client.Reader, owner metav1.Object, name string) (*plan.Job, error) {
+func Job(ctx context.Context, live client.Reader, owner metav1.Object, name string) (*model.Job, error) {
 	j := &batchv1.Job{}
 	if err := live.Get(ctx, client.ObjectKey{Namespace: owner.GetNamespace(), Name: name}, j); err != nil {
 		return nil, client.IgnoreNotFound(err)
 	}
-	seen := &plan.Job{
+	seen := &model.Job{
 		Name:        name,
 		UID:         string(j.UID),
 		Key:         j.Annotations[api.AnnotationChecksum],
@@ -89,7 +89,7 @@ func countNodePressureEvictions(pods []corev1.Pod) (count int) {
 }
 
 // readConditions records in seen whether the conditions of j report the Job as complete or failed.
-func readConditions(j *batchv1.Job, seen *plan.Job) {
+func readConditions(j *batchv1.Job, seen *model.Job) {
 	for _, c := range j.Status.Conditions {
 		if c.Status != corev1.ConditionTrue {
 			continue
@@ -137,7 +137,7 @@ func blockedReason(ctx context.Context, live client.Reader, j *batchv1.Job, pods
 
 // readAttempt records in seen the outcome of Pod p, which is one attempt of the Job, if the attempt has ended. It uses
 // the exit of the Job's container instead of the Pod's phase, because an injected sidecar may keep the Pod running.
-func readAttempt(p *corev1.Pod, seen *plan.Job) {
+func readAttempt(p *corev1.Pod, seen *model.Job) {
 	state := containerState(p, api.JobContainer)
 	seen.Running = state.Running != nil
 	seen.Pod = p.Name

@@ -6,7 +6,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // A backup that has found the archive damaged exits with 2, but it is stored. A panic has the same exit code.
@@ -21,7 +21,7 @@ func TestBackupWithADamagedArchiveHasSucceeded(t *testing.T) {
 			{Name: api.JobContainer, State: corev1.ContainerState{Terminated: end}},
 		}
 
-		var seen plan.Job
+		var seen model.Job
 		readAttempt(pod, &seen)
 		if seen.Succeeded != want {
 			t.Errorf("message %q: Succeeded = %t, want %t", message, seen.Succeeded, want)

@@ -11,7 +11,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 	"raftsman.dev/controllers/resource"
 )
 
@@ -71,7 +71,7 @@ func UnwantedPolicy(
 func (o Observer) unwantedPolicy(ctx context.Context, s *Observation) error {
 	policy, err := UnwantedPolicy(ctx, o.Objects, s.Cluster, o.Defaults)
 	if policy != nil {
-		s.Seen.Outdated = append(s.Seen.Outdated, plan.OutdatedObject{
+		s.Seen.Outdated = append(s.Seen.Outdated, model.OutdatedObject{
 			Kind:   "NetworkPolicy",
 			Name:   policy.Name,
 			Reason: "to be deleted",

@@ -15,7 +15,7 @@ import (
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 	"raftsman.dev/controllers/resource"
 )
 
@@ -237,7 +237,7 @@ func (o Observer) nodeLoss(
 	ctx context.Context,
 	s *Observation,
 	pod *corev1.Pod,
-	seen *plan.Pod,
+	seen *model.Pod,
 	nodes map[string]labels.Set,
 ) {
 	// Read the node only if the member does not respond, or if it serves although its Pod is not ready. The latter

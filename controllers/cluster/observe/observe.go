@@ -3,7 +3,7 @@
 // observation fail.
 //
 // The package makes no decisions. Where an observation depends on a choice, such as which PersistentVolumeClaims to
-// expand in a dry run, it asks package plan.
+// expand in a dry run, it asks package model.
 package observe
 
 import (
@@ -30,7 +30,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 	"raftsman.dev/controllers/cluster/secrets"
 	"raftsman.dev/controllers/resource"
 )
@@ -86,8 +86,8 @@ func exceeds(list, other corev1.ResourceList) bool {
 // Observation holds one RaftCluster object, its desired state (Want) and its actual state (Seen).
 type Observation struct {
 	Cluster *api.RaftCluster
-	Want    plan.Spec
-	Seen    plan.Observation
+	Want    model.Spec
+	Seen    model.Observation
 	Secrets *secrets.Set
 	// Edits are the changes by other field managers that the next apply will revert.
 	Edits []Edit
@@ -99,7 +99,7 @@ type Observation struct {
 }
 
 // AdminURL returns the base URL of the admin endpoint of the member in Pod p.
-func AdminURL(p plan.Pod) string {
+func AdminURL(p model.Pod) string {
 	return "https://" + net.JoinHostPort(p.IP, strconv.Itoa(resource.AdminPort))
 }
 
@@ -113,7 +113,7 @@ func (o Observer) Observe(ctx context.Context, key types.NamespacedName) (*Obser
 
 	s := &Observation{Cluster: c, Want: desired(c, resource.Image(c, o.Defaults)), Secrets: o.Secrets.Load(ctx, c)}
 	s.Seen.Persisted = persisted(c)
-	s.Want.Users, s.Want.NoSigner = plan.Users(c.AccessEntries()), o.NoSigner
+	s.Want.Users, s.Want.NoSigner = model.Users(c.AccessEntries()), o.NoSigner
 	s.Want.OperatorVersion = o.Version
 	if err := cmp.Or(c.Spec.CheckMemberTemplates(), c.Spec.CheckJobTemplates()); err != nil {
 		s.Want.TemplateProblem = Truncate(err.Error(), maxQuote)
@@ -143,10 +143,10 @@ func (o Observer) Observe(ctx context.Context, key types.NamespacedName) (*Obser
 }
 
 // desired converts the RaftCluster's spec into the planner's input.
-func desired(c *api.RaftCluster, image string) plan.Spec {
+func desired(c *api.RaftCluster, image string) model.Spec {
 	minReadySeconds := ptr.Deref(c.Spec.MinReadySeconds, api.DefaultMinReadySeconds)
 	confirmation, detach := c.PromotionConfirmation()
-	return plan.Spec{
+	return model.Spec{
 		Standby:              c.Spec.Standby,
 		Confirmation:         confirmation,
 		Detach:               detach,
@@ -180,8 +180,8 @@ func desired(c *api.RaftCluster, image string) plan.Spec {
 }
 
 // persisted extracts the state that the planner keeps in the RaftCluster's status between reconciles.
-func persisted(c *api.RaftCluster) plan.PersistedState {
-	return plan.PersistedState{
+func persisted(c *api.RaftCluster) model.PersistedState {
+	return model.PersistedState{
 		ClusterID:          c.Status.ClusterID,
 		Initialized:        meta.IsStatusConditionTrue(c.Status.Conditions, api.ConditionInitialized),
 		Version:            c.Status.Version,
@@ -197,7 +197,7 @@ func persisted(c *api.RaftCluster) plan.PersistedState {
 		Recovery:           c.Status.Recovery,
 		Standby:            c.Status.Standby,
 		AbandonedClusters:  c.Status.AbandonedClusterIDs,
-		Counts: plan.Counts{
+		Counts: model.Counts{
 			OutdatedPods: c.Status.Replicas - c.Status.UpdatedReplicas,
 			Voters:       c.Status.VotingMembers,
 			Learners:     c.Status.Learners,
@@ -206,10 +206,10 @@ func persisted(c *api.RaftCluster) plan.PersistedState {
 }
 
 // bootstrapMember returns the ID of the member from which the cluster ID in the status was derived (see
-// plan.ClusterIDFor). It returns "" if no responding member has that ID.
-func bootstrapMember(c *api.RaftCluster, pods []plan.Pod) string {
+// model.ClusterIDFor). It returns "" if no responding member has that ID.
+func bootstrapMember(c *api.RaftCluster, pods []model.Pod) string {
 	for _, p := range pods {
-		if p.Report != nil && plan.ClusterIDFor(string(c.UID), p.Report.MemberID) == c.Status.ClusterID {
+		if p.Report != nil && model.ClusterIDFor(string(c.UID), p.Report.MemberID) == c.Status.ClusterID {
 			return p.Report.MemberID
 		}
 	}
@@ -239,7 +239,7 @@ func (o Observer) statefulSet(ctx context.Context, s *Observation) error {
 	}
 
 	image := memberContainer(&set.Spec.Template.Spec).Image
-	seen := &plan.StatefulSet{
+	seen := &model.StatefulSet{
 		Replicas:          ptr.Deref(set.Spec.Replicas, 1),
 		UID:               string(set.UID),
 		Generation:        set.Generation,
@@ -274,7 +274,7 @@ func (o Observer) pods(ctx context.Context, s *Observation) error {
 	found := slices.DeleteFunc(list.Items, func(p corev1.Pod) bool { return s.Want.Ordinal(p.Name) < 0 })
 	slices.SortFunc(found, func(a, b corev1.Pod) int { return s.Want.Compare(a.Name, b.Name) })
 
-	s.pods, s.Seen.Pods = found, make([]plan.Pod, len(found))
+	s.pods, s.Seen.Pods = found, make([]model.Pod, len(found))
 	var queried sync.WaitGroup
 	for i := range found {
 		queried.Go(func() { s.Seen.Pods[i] = s.pod(ctx, &found[i]) })
@@ -284,9 +284,9 @@ func (o Observer) pods(ctx context.Context, s *Observation) error {
 }
 
 // pod converts p into the planner's representation, and adds the status report of its member.
-func (s *Observation) pod(ctx context.Context, p *corev1.Pod) plan.Pod {
+func (s *Observation) pod(ctx context.Context, p *corev1.Pod) model.Pod {
 	c := s.Cluster
-	seen := plan.Pod{
+	seen := model.Pod{
 		Name:          p.Name,
 		UID:           string(p.UID),
 		CreatedAt:     p.CreationTimestamp.Time,
@@ -469,7 +469,7 @@ func (o Observer) claims(ctx context.Context, s *Observation) error {
 		}
 
 		s.recordGarbage("PersistentVolumeClaim", &c)
-		claim := plan.Claim{
+		claim := model.Claim{
 			Name:          c.Name,
 			UID:           string(c.UID),
 			Pod:           pod,
@@ -498,7 +498,7 @@ func (o Observer) claims(ctx context.Context, s *Observation) error {
 		s.claims[pod] = &c
 		s.Seen.Claims = append(s.Seen.Claims, claim)
 	}
-	slices.SortFunc(s.Seen.Claims, func(a, b plan.Claim) int { return s.Want.Compare(a.Pod, b.Pod) })
+	slices.SortFunc(s.Seen.Claims, func(a, b model.Claim) int { return s.Want.Compare(a.Pod, b.Pod) })
 	return nil
 }
 

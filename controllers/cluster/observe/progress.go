@@ -15,7 +15,7 @@ import (
 	typedcore "k8s.io/client-go/kubernetes/typed/core/v1"
 
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 const (
@@ -46,7 +46,7 @@ type progressReading struct {
 
 // Fill sets the Progress of the cluster's Job j, which may be nil. A restore must not depend on its log, so an error
 // only leaves the previous message in place.
-func (p *JobProgress) Fill(ctx context.Context, cluster types.NamespacedName, j *plan.Job) {
+func (p *JobProgress) Fill(ctx context.Context, cluster types.NamespacedName, j *model.Job) {
 	if j == nil || !j.Running {
 		p.Forget(cluster)
 		return

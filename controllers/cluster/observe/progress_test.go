@@ -13,7 +13,7 @@ import (
 	typedcore "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/rest"
 
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 func TestLatestProgress(t *testing.T) {
@@ -71,16 +71,16 @@ func TestJobProgressChangesRarelyAndSurvivesErrors(t *testing.T) {
 		}
 		progress := &JobProgress{Pods: pods}
 
-		check := func(when string, job plan.Job, want string) {
+		check := func(when string, job model.Job, want string) {
 			t.Helper()
 			progress.Fill(t.Context(), types.NamespacedName{Namespace: "shop", Name: "demo"}, &job)
 			if job.Progress != want {
 				t.Errorf("%s: Progress = %q, want %q", when, job.Progress, want)
 			}
 		}
-		first, second := plan.Job{Running: true, Pod: "first"}, plan.Job{Running: true, Pod: "second"}
+		first, second := model.Job{Running: true, Pod: "first"}, model.Job{Running: true, Pod: "second"}
 
-		check("before the Pod runs", plan.Job{Pod: "first"}, "")
+		check("before the Pod runs", model.Job{Pod: "first"}, "")
 		check("at the first read", first, "step 1")
 		<-time.After(progressInterval - time.Second)
 		check("within the interval", first, "step 1")

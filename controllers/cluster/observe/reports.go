@@ -9,7 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"raftsman.dev/api/admin"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // Reports remembers the last status report of every member, which a recovery from quorum loss uses as evidence. The
@@ -17,31 +17,31 @@ import (
 // zero value is ready to use, and Reports is safe for concurrent use.
 type Reports struct {
 	mu       sync.Mutex
-	clusters map[types.NamespacedName]map[string]plan.LastReport
+	clusters map[types.NamespacedName]map[string]model.LastReport
 }
 
 // record stores the reports in seen, and returns the last report of each of the cluster's members, keyed by member
 // name. A nil Reports stores nothing.
-func (r *Reports) record(key types.NamespacedName, seen plan.Observation, now time.Time) map[string]plan.LastReport {
+func (r *Reports) record(key types.NamespacedName, seen model.Observation, now time.Time) map[string]model.LastReport {
 	if r == nil {
 		return nil
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	all := map[string]plan.LastReport{}
+	all := map[string]model.LastReport{}
 	maps.Copy(all, r.clusters[key])
 	for _, p := range seen.Pods {
 		if p.Report != nil && p.Report.State == admin.StateJoined {
-			all[p.Name] = plan.LastReport{Status: logOf(p.Report), At: now}
+			all[p.Name] = model.LastReport{Status: logOf(p.Report), At: now}
 		}
 	}
-	maps.DeleteFunc(all, func(_ string, last plan.LastReport) bool {
+	maps.DeleteFunc(all, func(_ string, last model.LastReport) bool {
 		return last.ClusterID != seen.Persisted.ClusterID
 	})
 
 	if r.clusters == nil {
-		r.clusters = map[types.NamespacedName]map[string]plan.LastReport{}
+		r.clusters = map[types.NamespacedName]map[string]model.LastReport{}
 	}
 	r.clusters[key] = all
 	return all

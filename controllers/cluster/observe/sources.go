@@ -15,7 +15,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 	"raftsman.dev/controllers/cluster/secrets"
 	"raftsman.dev/controllers/resource"
 )
@@ -60,8 +60,8 @@ func (o Observer) standbyKey(ctx context.Context, s *Observation) (err error) {
 
 // restoreInPlace returns the spec's request for an in-place restore, with the resolved options. While a restore is in
 // progress, the options recorded in the status are used. Any error comes from the API server.
-func (o Observer) restoreInPlace(ctx context.Context, c *api.RaftCluster) (plan.RestoreInPlace, error) {
-	want := plan.RestoreInPlace{Request: c.Spec.RestoreInPlace}
+func (o Observer) restoreInPlace(ctx context.Context, c *api.RaftCluster) (model.RestoreInPlace, error) {
+	want := model.RestoreInPlace{Request: c.Spec.RestoreInPlace}
 
 	var options *api.RestoreOptions
 	if status := c.Status.RestoreInPlace; status.InProgress() {
@@ -83,8 +83,10 @@ func (o Observer) restoreInPlace(ctx context.Context, c *api.RaftCluster) (plan.
 
 // restore resolves spec into a complete restore: it adds the backup location, the Secret with the decryption keys, and
 // all trusted public keys. Any error comes from the API server.
-func (o Observer) restore(ctx context.Context, c *api.RaftCluster, spec *api.RestoreSpec) (_ *plan.Restore, err error) {
-	r := &plan.Restore{Spec: *spec}
+func (o Observer) restore(
+	ctx context.Context, c *api.RaftCluster, spec *api.RestoreSpec,
+) (_ *model.Restore, err error) {
+	r := &model.Restore{Spec: *spec}
 	if r.Spec.From == nil && r.Spec.BackupName == "" {
 		if r.Problem, err = o.addOwnTarget(ctx, c, &r.Spec); err != nil {
 			return nil, err
@@ -215,19 +217,19 @@ func (o Observer) addBackup(ctx context.Context, namespace string, r *api.Restor
 }
 
 // migration returns the migration that the spec requests, with the credentials from the migration's Secret.
-func (o Observer) migration(ctx context.Context, c *api.RaftCluster) *plan.Migration {
+func (o Observer) migration(ctx context.Context, c *api.RaftCluster) *model.Migration {
 	spec, secret := c.Spec.Bootstrap.Migration, &corev1.Secret{}
 	if spec.SecretName != "" {
 		err := o.Live.Get(ctx, types.NamespacedName{Namespace: c.Namespace, Name: string(spec.SecretName)}, secret)
 		if err != nil {
-			return &plan.Migration{
+			return &model.Migration{
 				Problem: fmt.Sprintf("cannot read Secret %s: %v; create it, "+
 					"or correct spec.bootstrap.migration.secretName", spec.SecretName, err),
 			}
 		}
 	}
 
-	return &plan.Migration{
+	return &model.Migration{
 		CutOver: spec.CutOver,
 		Source: &admin.Source{
 			Endpoints: spec.Endpoints,

@@ -12,7 +12,7 @@ import (
 	"k8s.io/utils/ptr"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 	"raftsman.dev/controllers/resource"
 )
 
@@ -25,28 +25,28 @@ const annotationProvisioner = "volume.kubernetes.io/storage-provisioner"
 
 // TryRecreation reports whether the API server would accept the successors of the objects that step deletes. If the API
 // server rejects them or does not respond, TryRecreation records the reason in s and returns false.
-func (o Observer) TryRecreation(ctx context.Context, s *Observation, step plan.Step) bool {
-	if step.Recreates == (plan.Recreation{}) || !step.Acts() {
+func (o Observer) TryRecreation(ctx context.Context, s *Observation, step model.Step) bool {
+	if step.Recreates == (model.Recreation{}) || !step.Acts() {
 		return true
 	}
 	return o.tryRecreation(ctx, s, step.Recreates)
 }
 
-func (o Observer) tryRecreation(ctx context.Context, s *Observation, r plan.Recreation) bool {
+func (o Observer) tryRecreation(ctx context.Context, s *Observation, r model.Recreation) bool {
 	err := o.trySuccessors(ctx, s, r)
 	if err == nil {
 		return true
 	}
 
 	if s.Seen.Refused == nil {
-		s.Seen.Refused = map[plan.Recreation]string{}
+		s.Seen.Refused = map[model.Recreation]string{}
 	}
 	s.Seen.Refused[r] = Truncate(err.Error(), maxQuote)
 	return false
 }
 
 // trySuccessors creates the objects that r lists with dry runs, and returns the first error.
-func (o Observer) trySuccessors(ctx context.Context, s *Observation, r plan.Recreation) error {
+func (o Observer) trySuccessors(ctx context.Context, s *Observation, r model.Recreation) error {
 	set := s.set
 	if r.StatefulSet {
 		c := s.Cluster.DeepCopy()

@@ -12,7 +12,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 	"raftsman.dev/controllers/resource"
 )
 
@@ -26,7 +26,7 @@ func (o Observer) upgradeBackup(ctx context.Context, s *Observation) (err error)
 
 // UpgradeBackup returns the newest RaftBackup that was created for an upgrade from the cluster version in the status of
 // c, or nil if there is none. Any error comes from the API server.
-func UpgradeBackup(ctx context.Context, from client.Reader, c *api.RaftCluster) (*plan.UpgradeBackup, error) {
+func UpgradeBackup(ctx context.Context, from client.Reader, c *api.RaftCluster) (*model.UpgradeBackup, error) {
 	list := &api.RaftBackupList{}
 	err := from.List(ctx, list, client.InNamespace(c.Namespace), client.MatchingLabels(resource.UpgradeBackupLabel(c)))
 	if err != nil {
@@ -38,7 +38,7 @@ func UpgradeBackup(ctx context.Context, from client.Reader, c *api.RaftCluster) 
 
 	// The names end with the time of the creation.
 	newest := slices.MaxFunc(list.Items, func(a, b api.RaftBackup) int { return cmp.Compare(a.Name, b.Name) })
-	seen := &plan.UpgradeBackup{Name: newest.Name}
+	seen := &model.UpgradeBackup{Name: newest.Name}
 	// An invalid annotation yields 0, which is no StatefulSet's generation.
 	seen.Generation, _ = strconv.ParseInt(newest.Annotations[api.AnnotationStatefulSetGeneration], 10, 64)
 

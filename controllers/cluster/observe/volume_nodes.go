@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 	"raftsman.dev/controllers/resource"
 )
 
@@ -43,7 +43,7 @@ func (o Observer) volumeNodes(ctx context.Context, s *Observation) error {
 	}
 
 	seen := &s.Seen.VolumeNodes
-	seen.Stranded = map[string]plan.UnusableNode{}
+	seen.Stranded = map[string]model.UnusableNode{}
 	for _, c := range s.Seen.Claims {
 		reaching, err := o.nodesOfClaim(ctx, s.claims[c.Pod], list.Items)
 		if err != nil {
@@ -110,28 +110,28 @@ func (o Observer) nodesOfClaim(
 // leastUnusable returns the node that would be easiest to make usable. allUnusable is false if any node is already
 // usable. NodeProblem values increase with the difficulty of the fix, starting at NodeUsable. If nodes is empty, the
 // problem is NodeMissing.
-func leastUnusable(nodes []corev1.Node) (least plan.UnusableNode, allUnusable bool) {
-	least.Problem = plan.NodeMissing
+func leastUnusable(nodes []corev1.Node) (least model.UnusableNode, allUnusable bool) {
+	least.Problem = model.NodeMissing
 	for i := range nodes {
 		problem := nodeProblem(&nodes[i])
 		if problem < least.Problem {
-			least = plan.UnusableNode{Problem: problem, Name: nodes[i].Name}
+			least = model.UnusableNode{Problem: problem, Name: nodes[i].Name}
 		}
 	}
-	return least, least.Problem != plan.NodeUsable
+	return least, least.Problem != model.NodeUsable
 }
 
 // nodeProblem returns why node cannot run new Pods, according to the Node object alone, or NodeUsable if it can.
-func nodeProblem(node *corev1.Node) plan.NodeProblem {
+func nodeProblem(node *corev1.Node) model.NodeProblem {
 	switch {
 	case isOutOfService(node):
-		return plan.NodeOutOfService
+		return model.NodeOutOfService
 	case !resource.NodeIsReady(node):
-		return plan.NodeNotReady
+		return model.NodeNotReady
 	case node.Spec.Unschedulable:
-		return plan.NodeCordoned
+		return model.NodeCordoned
 	}
-	return plan.NodeUsable
+	return model.NodeUsable
 }
 
 // isOutOfService reports whether an administrator has declared node powered off with the out-of-service taint

@@ -19,7 +19,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // quotaExceeded appears in the message of every rejection by a ResourceQuota. The API server has no dedicated status
@@ -63,7 +63,7 @@ func IsEmpty(claim *corev1.PersistentVolumeClaim) bool {
 // files, so a member that responds proves that the claim is not foreign.
 func (s *Observation) isForeign(claim *corev1.PersistentVolumeClaim, pod string) bool {
 	marked := claim.Labels[api.LabelCluster] != "" || claim.Annotations[api.AnnotationClaim] != ""
-	accepted := slices.ContainsFunc(s.Seen.Pods, func(p plan.Pod) bool { return p.Name == pod && p.Report != nil })
+	accepted := slices.ContainsFunc(s.Seen.Pods, func(p model.Pod) bool { return p.Name == pod && p.Report != nil })
 	return !marked && !accepted && !IsEmpty(claim)
 }
 
@@ -85,7 +85,7 @@ func hasSource(claim *corev1.PersistentVolumeClaim) bool {
 }
 
 // addSizes copies the requested size and the volume state of c into claim.
-func addSizes(claim *plan.Claim, c *corev1.PersistentVolumeClaim) {
+func addSizes(claim *model.Claim, c *corev1.PersistentVolumeClaim) {
 	claim.Size, claim.Capacity = RequestedSize(c), c.Status.Capacity[corev1.ResourceStorage]
 	claim.Bound = c.Status.Phase == corev1.ClaimBound
 	claim.Static = claim.Bound && c.Annotations[annotationProvisioner] == ""
@@ -97,19 +97,19 @@ func addSizes(claim *plan.Claim, c *corev1.PersistentVolumeClaim) {
 }
 
 // expansionFailure returns why the storage driver has failed to expand c, or the zero value if it has not failed.
-func (o Observer) expansionFailure(ctx context.Context, c *corev1.PersistentVolumeClaim) plan.ExpansionFailure {
+func (o Observer) expansionFailure(ctx context.Context, c *corev1.PersistentVolumeClaim) model.ExpansionFailure {
 	size := RequestedSize(c)
 	if c.Status.Phase != corev1.ClaimBound || c.Status.Capacity.Storage().Cmp(size) >= 0 {
-		return plan.ExpansionFailure{}
+		return model.ExpansionFailure{}
 	}
 
 	// After a user has lowered the request, the status describes the previous size until the driver notices the change.
 	if tried, known := c.Status.AllocatedResources[corev1.ResourceStorage]; known && tried.Cmp(size) > 0 {
-		return plan.ExpansionFailure{}
+		return model.ExpansionFailure{}
 	}
 
 	state := c.Status.AllocatedResourceStatuses[corev1.ResourceStorage]
-	failure := plan.ExpansionFailure{
+	failure := model.ExpansionFailure{
 		Infeasible: state == corev1.PersistentVolumeClaimControllerResizeInfeasible ||
 			state == corev1.PersistentVolumeClaimNodeResizeInfeasible,
 	}
@@ -133,8 +133,8 @@ func (o Observer) expansionFailure(ctx context.Context, c *corev1.PersistentVolu
 }
 
 // volumeAttributes returns the VolumeAttributesClass state of c, which is a claim or a claim template.
-func volumeAttributes(c *corev1.PersistentVolumeClaim) plan.VolumeAttributes {
-	a := plan.VolumeAttributes{
+func volumeAttributes(c *corev1.PersistentVolumeClaim) model.VolumeAttributes {
+	a := model.VolumeAttributes{
 		Requested: ptr.Deref(c.Spec.VolumeAttributesClassName, ""),
 		Current:   ptr.Deref(c.Status.CurrentVolumeAttributesClassName, ""),
 		Initial:   c.Annotations[api.AnnotationRequestedAttributesClass],
@@ -165,7 +165,7 @@ func volumeAttributes(c *corev1.PersistentVolumeClaim) plan.VolumeAttributes {
 // dry run therefore requests the combined growth of all claims on a single claim. For example, for three claims that
 // grow from 8 to 10 GiB, it requests 10 + 2 + 2 GiB for the first claim.
 func (o Observer) tryExpansion(ctx context.Context, s *Observation) {
-	try := func(claim plan.Claim, size quantity.Quantity) string {
+	try := func(claim model.Claim, size quantity.Quantity) string {
 		c := s.claims[claim.Pod]
 		err := o.DryRun.Patch(ctx, c.DeepCopy(), ExpansionPatch(c, size))
 		if apierrors.IsForbidden(err) || apierrors.IsInvalid(err) {
@@ -174,7 +174,7 @@ func (o Observer) tryExpansion(ctx context.Context, s *Observation) {
 		return ""
 	}
 
-	var accepted []*plan.Claim
+	var accepted []*model.Claim
 	for i := range s.Seen.Claims {
 		claim := &s.Seen.Claims[i]
 		if !s.Seen.Enlarges(s.Want, *claim) {

@@ -12,7 +12,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // claimReader is a fake reader that returns the same claim for every name, and empty lists.
@@ -92,18 +92,18 @@ func TestExpansionFailure(t *testing.T) {
 		condition           corev1.PersistentVolumeClaimConditionType
 		state               corev1.ClaimResourceStatus
 		events              []corev1.Event
-		want                plan.ExpansionFailure
+		want                model.ExpansionFailure
 	}{
 		"in progress": {condition: corev1.PersistentVolumeClaimResizing, events: []corev1.Event{retry}},
 		"the controller retries": {
 			condition: corev1.PersistentVolumeClaimControllerResizeError,
 			state:     corev1.PersistentVolumeClaimControllerResizeInProgress,
-			want:      plan.ExpansionFailure{Error: "from a condition"},
+			want:      model.ExpansionFailure{Error: "from a condition"},
 		},
 		"the node gives up": {
 			condition: corev1.PersistentVolumeClaimNodeResizeError,
 			state:     corev1.PersistentVolumeClaimNodeResizeInfeasible,
-			want:      plan.ExpansionFailure{Error: "from a condition", Infeasible: true},
+			want:      model.ExpansionFailure{Error: "from a condition", Infeasible: true},
 		},
 		"the request was lowered": {
 			allocated: "9Gi",
@@ -112,7 +112,7 @@ func TestExpansionFailure(t *testing.T) {
 		},
 		"only an event": {
 			events: []corev1.Event{failed, retry},
-			want:   plan.ExpansionFailure{Error: "from an event"},
+			want:   model.ExpansionFailure{Error: "from an event"},
 		},
 		"an earlier expansion": {events: []corev1.Event{failed, succeeded}},
 		"complete":             {capacity: "2Gi", events: []corev1.Event{failed}},

@@ -7,34 +7,20 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // These tests cover the SetAccess step, which sends the members the users from spec.access and turns authentication on
 // or off. Most tests take an observation of a healthy simulated cluster (see world_test.go), modify it, and check which
 // step Next returns.
 
-func TestUsersMergesAccessEntries(t *testing.T) {
-	got := fmt.Sprint(Users([]api.AccessEntry{
-		{Namespace: "a", ServiceAccount: "shop", Prefixes: []string{"r", "rw"}, Permission: api.PermissionRead},
-		{Namespace: "b", ServiceAccount: "shop", Prefixes: []string{"r"}, Permission: api.PermissionReadWrite},
-		{Namespace: "a", ServiceAccount: "shop", Prefixes: []string{"rw", "w"}, Permission: api.PermissionWrite},
-		{User: "shop", Prefixes: []string{"u"}},
-	}))
-	// Each permission is printed as {PREFIX READ WRITE}.
-	want := "[{system:serviceaccount:a:shop  [{r true false} {rw true true} {w false true}]} " +
-		"{system:serviceaccount:b:shop  [{r true true}]} {shop  [{u true true}]}]"
-	if got != want {
-		t.Errorf("Users = %s, want %s", got, want)
-	}
-}
-
 // observeAccess returns an observation of the simulated cluster in the client TLS mode Require, in which the members
 // report the given authentication setting and users.
 func (w *world) observeAccess(enabled bool, users ...admin.User) Observation {
 	seen := w.observe().seen
-	seen.TLS = TLS{Authentication: AuthenticationOn, PublishedClients: api.TLSRequire}
+	seen.TLS = model.TLS{Authentication: model.AuthenticationOn, PublishedClients: api.TLSRequire}
 	for _, p := range seen.Pods {
-		if p.joined() {
+		if p.Joined() {
 			p.Report.Access = &admin.AccessStatus{Enabled: enabled, UsersDigest: admin.UsersDigest(users)}
 		}
 	}
@@ -48,7 +34,7 @@ func TestAuthenticationIsDisabledOnlyOnRequest(t *testing.T) {
 	w := readyWorld(t)
 	for _, c := range []struct {
 		name        string
-		setting     Authentication
+		setting     model.Authentication
 		published   api.TLSMode // the client mode in the members' Secret
 		enabled     bool        // whether the members report that authentication is enabled
 		wantEnabled bool
@@ -56,7 +42,7 @@ func TestAuthenticationIsDisabledOnlyOnRequest(t *testing.T) {
 	}{
 		{
 			name:        "Require enables authentication",
-			setting:     AuthenticationOn,
+			setting:     model.AuthenticationOn,
 			published:   api.TLSRequire,
 			enabled:     false,
 			wantEnabled: true,
@@ -64,7 +50,7 @@ func TestAuthenticationIsDisabledOnlyOnRequest(t *testing.T) {
 		},
 		{
 			name:        "Require keeps authentication enabled",
-			setting:     AuthenticationOn,
+			setting:     model.AuthenticationOn,
 			published:   api.TLSRequire,
 			enabled:     true,
 			wantEnabled: true,
@@ -72,7 +58,7 @@ func TestAuthenticationIsDisabledOnlyOnRequest(t *testing.T) {
 		},
 		{
 			name:        "Allow enables authentication",
-			setting:     AuthenticationOn,
+			setting:     model.AuthenticationOn,
 			published:   api.TLSAllow,
 			enabled:     false,
 			wantEnabled: true,
@@ -80,7 +66,7 @@ func TestAuthenticationIsDisabledOnlyOnRequest(t *testing.T) {
 		},
 		{
 			name:        "Allow keeps authentication enabled",
-			setting:     AuthenticationOn,
+			setting:     model.AuthenticationOn,
 			published:   api.TLSAllow,
 			enabled:     true,
 			wantEnabled: true,
@@ -88,7 +74,7 @@ func TestAuthenticationIsDisabledOnlyOnRequest(t *testing.T) {
 		},
 		{
 			name:        "Disable keeps authentication enabled",
-			setting:     AuthenticationOn,
+			setting:     model.AuthenticationOn,
 			published:   api.TLSDisable,
 			enabled:     true,
 			wantEnabled: true,
@@ -96,7 +82,7 @@ func TestAuthenticationIsDisabledOnlyOnRequest(t *testing.T) {
 		},
 		{
 			name:        "anonymous access disables authentication",
-			setting:     AuthenticationOff,
+			setting:     model.AuthenticationOff,
 			published:   api.TLSAllow,
 			enabled:     true,
 			wantEnabled: false,
@@ -104,7 +90,7 @@ func TestAuthenticationIsDisabledOnlyOnRequest(t *testing.T) {
 		},
 		{
 			name:        "anonymous access keeps authentication disabled",
-			setting:     AuthenticationOff,
+			setting:     model.AuthenticationOff,
 			published:   api.TLSDisable,
 			enabled:     false,
 			wantEnabled: false,
@@ -119,9 +105,9 @@ func TestAuthenticationIsDisabledOnlyOnRequest(t *testing.T) {
 	} {
 		for _, users := range [][]admin.User{nil, {{Name: "removed"}}} {
 			seen := w.observeAccess(c.enabled, users...)
-			seen.TLS = TLS{Authentication: c.setting, PublishedClients: c.published}
+			seen.TLS = model.TLS{Authentication: c.setting, PublishedClients: c.published}
 			step := Next(w.want, seen, w.now)
-			a, sent := step.Action.(SetAccess)
+			a, sent := step.Action.(model.SetAccess)
 			if wantSent := c.enabled != c.wantEnabled || users != nil; sent != wantSent {
 				t.Errorf("%s, users %v: step = %s, want SetAccess = %t", c.name, users, step, wantSent)
 			}
@@ -152,7 +138,7 @@ func TestPasswordsEnableAuthenticationInEveryMode(t *testing.T) {
 		}
 
 		seen.TLS.Passwords.Hashes = map[string]string{"shop": "h"}
-		action, _ := Next(w.want, seen, w.now).Action.(SetAccess)
+		action, _ := Next(w.want, seen, w.now).Action.(model.SetAccess)
 		if got := fmt.Sprint(action.Access); got != want {
 			t.Errorf("%s: Access = %s, want %s", published, got, want)
 		}
@@ -168,7 +154,11 @@ func TestRevocationWaitsForNoOperation(t *testing.T) {
 		sent   bool
 	}{
 		{"a blocked scale-out", func(s *Spec, _ *Observation) { s.Replicas = 5 }, true},
-		{"outdated objects", func(_ *Spec, o *Observation) { o.Outdated = []OutdatedObject{{Kind: "Service"}} }, true},
+		{
+			"outdated objects",
+			func(_ *Spec, o *Observation) { o.Outdated = []model.OutdatedObject{{Kind: "Service"}} },
+			true,
+		},
 		{"a foreign member", func(_ *Spec, o *Observation) { o.Pods[2].Report.ClusterID = "other" }, true},
 		{"an unreachable leader", func(s *Spec, o *Observation) {
 			leader, _ := o.Leader()
@@ -193,7 +183,7 @@ func (w *world) requireAccessStepAndFailIt(t *testing.T, seen Observation) Obser
 	if step.Kind() != "SetAccess" || !step.Housekeeping() {
 		t.Fatalf("step = %s, want a SetAccess that can be deferred", step)
 	}
-	return seen.AssumeDone(DeferredStep{Step: step, Refusal: "refused"})
+	return seen.AssumeDone(model.DeferredStep{Step: step, Refusal: "refused"})
 }
 
 func TestFailingAccessIsReportedAndDoesNotDelayReplacement(t *testing.T) {
@@ -246,13 +236,13 @@ func TestNewClusterOpensWithAuthentication(t *testing.T) {
 	seen := w.observeAccess(false)
 	seen.TLS.PublishedClients = api.TLSAllow
 	check("the mode is Allow", w.requireAccessStepAndFailIt(t, seen), staysClosed)
-	seen.TLS.Authentication = AuthenticationOff
+	seen.TLS.Authentication = model.AuthenticationOff
 	check("anonymous access", seen, opens)
 	w.want.HasPasswords = true
 	check("anonymous access, with passwords", seen, staysClosed)
 
 	// An unknown setting is treated as enabled.
 	w.want.HasPasswords = false
-	seen.TLS = TLS{}
+	seen.TLS = model.TLS{}
 	check("the setting is unknown", seen, staysClosed)
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // A change of the VolumeAttributesClass proceeds in the same order as a volume expansion:
@@ -17,46 +18,32 @@ import (
 // The template comes last, because a claim with a nonexistent class gets no volume. In the opposite order, a typo in
 // the spec would keep a lost member from being replaced.
 
-// VolumeAttributes is the state of a claim's VolumeAttributesClass. An empty name means no class.
-type VolumeAttributes struct {
-	// Requested is the class in the claim's spec, and Current is the class that is in effect on the volume.
-	Requested, Current string
-	// Initial is the class with which the operator created the claim.
-	Initial string
-	// Status is the claim's modifyVolumeStatus for Requested, such as InProgress. It is empty if there is none.
-	Status string
-	// Infeasible is true if the storage driver has rejected Requested.
-	Infeasible bool
-	// Error is the storage driver's last error message, if any.
-	Error string
-}
-
 // unmodifiedClaims returns the claims whose volumes do not have the spec's VolumeAttributesClass yet. If the spec
 // specifies no class, all volumes keep their current class.
 //
 // Unbound claims are skipped, because their spec is immutable. Claims of another StorageClass are skipped, because
 // their storage driver may not know the class.
-func (o Observation) unmodifiedClaims(want Spec) []Claim {
+func unmodifiedClaims(seen Observation, want Spec) []Claim {
 	if want.AttributesClass == "" {
 		return nil
 	}
 
-	return slices.DeleteFunc(o.claimsInUse(want), func(c Claim) bool {
+	return slices.DeleteFunc(seen.ClaimsInUse(want), func(c Claim) bool {
 		a := c.Attributes
 		inEffect := a.Requested == want.AttributesClass && a.Current == want.AttributesClass
-		return inEffect || !c.Bound || c.Foreign || want.changesClassOf(c)
+		return inEffect || !c.Bound || c.Foreign || want.ChangesClassOf(c)
 	})
 }
 
 // modifyVolumes is the rule that requests the spec's VolumeAttributesClass, for one claim per step. It does not wait
 // for the volumes to be modified, so that lost members can be replaced in the meantime.
 func modifyVolumes(want Spec, seen Observation) (Step, bool) {
-	for _, c := range seen.unmodifiedClaims(want) {
+	for _, c := range unmodifiedClaims(seen, want) {
 		if c.Attributes.Requested == want.AttributesClass {
 			continue
 		}
 		return Step{
-			Action:    ModifyClaim{Claim: c, AttributesClass: want.AttributesClass},
+			Action:    model.ModifyClaim{Claim: c, AttributesClass: want.AttributesClass},
 			Reason:    api.ReasonModifyingVolumes,
 			Operation: bootstrapOr(seen, cmp.Or(seen.Persisted.Operation.Name(), api.OperationModifyVolumes)),
 			Message:   fmt.Sprintf("changing volume %s to VolumeAttributesClass %s", c.Name, want.AttributesClass),
@@ -67,20 +54,20 @@ func modifyVolumes(want Spec, seen Observation) (Step, bool) {
 
 // changesTemplateAttributes reports whether the claim template needs a different VolumeAttributesClass, and all volumes
 // already have that class.
-func (o Observation) changesTemplateAttributes(want Spec) bool {
-	return o.StatefulSet.OtherAttributesClass && len(o.unmodifiedClaims(want)) == 0
+func changesTemplateAttributes(seen Observation, want Spec) bool {
+	return seen.StatefulSet.OtherAttributesClass && len(unmodifiedClaims(seen, want)) == 0
 }
 
 // awaitsAttributes reports whether the claim template needs a different VolumeAttributesClass, but some volumes do not
 // have that class yet. A larger size in the template must then wait too, because a new StatefulSet takes its whole
 // template from the spec.
-func (o Observation) awaitsAttributes(want Spec) bool {
-	return o.StatefulSet.OtherAttributesClass && len(o.unmodifiedClaims(want)) > 0
+func awaitsAttributes(seen Observation, want Spec) bool {
+	return seen.StatefulSet.OtherAttributesClass && len(unmodifiedClaims(seen, want)) > 0
 }
 
 // hasEarlierAttributes reports whether c was created with a VolumeAttributesClass that the spec no longer specifies. If
 // the claim is unbound, that class may be the cause.
-func (c Claim) hasEarlierAttributes(want Spec) bool {
+func hasEarlierAttributes(c Claim, want Spec) bool {
 	return c.Attributes.Initial != "" && c.Attributes.Initial != want.AttributesClass
 }
 
@@ -88,14 +75,14 @@ func (c Claim) hasEarlierAttributes(want Spec) bool {
 // VolumeAttributesClass, and reports a class that the storage driver rejects. Its result, a finding, only adds to the
 // status of the step that the planner has chosen. An empty finding adds nothing.
 func checkVolumeAttributes(s *situation) finding {
-	claims := s.seen.unmodifiedClaims(s.want)
+	claims := unmodifiedClaims(s.seen, s.want)
 	class := s.want.AttributesClass
 
 	isRejected := func(c Claim) bool { return c.Attributes.Requested == class && c.Attributes.Infeasible }
-	if c, rejected := find(claims, isRejected); rejected {
+	if c, rejected := model.Find(claims, isRejected); rejected {
 		return s.refusedSpec(api.ReasonInvalidSpec, fmt.Sprintf(
 			"correct storage.volumeAttributesClassName: the storage driver rejects the class %s for volume %s%s",
-			class, c.Name, withReason(c.Attributes.Error)))
+			class, c.Name, model.WithReason(c.Attributes.Error)))
 	}
 	if len(claims) == 0 || !s.ready() {
 		return finding{}
@@ -106,7 +93,7 @@ func checkVolumeAttributes(s *situation) finding {
 		"that the storage driver can modify volumes"
 	if c.Attributes.Status != "" {
 		state = fmt.Sprintf("its modifyVolumeStatus is %s%s; if this does not change, check that the class exists, "+
-			"and read the events of the claim", c.Attributes.Status, withReason(c.Attributes.Error))
+			"and read the events of the claim", c.Attributes.Status, model.WithReason(c.Attributes.Error))
 	}
 	return finding{
 		pending:   true,

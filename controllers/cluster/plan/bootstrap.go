@@ -1,13 +1,13 @@
 package plan
 
 import (
-	"crypto/sha256"
 	"fmt"
 	"slices"
 	"strings"
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // This file has the rules that create a cluster, or find an existing cluster, while the status has no cluster ID. The
@@ -31,7 +31,7 @@ import (
 // would persist the ID of a cluster that is being deleted.
 func awaitGarbageCollection(_ Spec, seen Observation) (Step, bool) {
 	return Step{
-		Action:    Wait{},
+		Action:    model.Wait{},
 		Reason:    api.ReasonWaitingForFirstMember,
 		Operation: api.OperationBootstrap,
 		Message: "waiting for Kubernetes to delete the objects of the previous RaftCluster of this name: " +
@@ -49,7 +49,7 @@ func foreignMembers(_ Spec, seen Observation) (Step, bool) {
 
 	podByMember := map[string]string{}
 	for _, p := range seen.Pods {
-		if !p.joined() {
+		if !p.Joined() {
 			continue
 		}
 		if other := podByMember[p.Report.MemberID]; other != "" {
@@ -68,7 +68,7 @@ func foreignMembers(_ Spec, seen Observation) (Step, bool) {
 // different clusters or are copies of each other.
 func mismatchStep(format string, args ...any) Step {
 	reason := api.ReasonClusterIDMismatch
-	return Step{Action: None{}, Reason: reason, Stalled: reason, Message: fmt.Sprintf(format, args...)}
+	return Step{Action: model.None{}, Reason: reason, Stalled: reason, Message: fmt.Sprintf(format, args...)}
 }
 
 // otherClusterMessage tells the user what to do about Pod p, whose member belongs to another cluster. It suggests
@@ -76,7 +76,7 @@ func mismatchStep(format string, args ...any) Step {
 // may hold the last copy, for example after "raftsman new-cluster".
 func otherClusterMessage(seen Observation, p Pod) string {
 	own, other := seen.Persisted.ClusterID, p.Report.ClusterID
-	claim, _ := seen.claim(p.Name)
+	claim, _ := seen.Claim(p.Name)
 	text := fmt.Sprintf("%s is a member of cluster %s, but this RaftCluster is cluster %s", p.Name, other, own)
 	if _, hasLeader := seen.Leader(); hasLeader {
 		return fmt.Sprintf("%s: restore its own volume; or, if you do not need the data of cluster %s, "+
@@ -88,9 +88,6 @@ func otherClusterMessage(seen Observation, p Pod) string {
 		text, other, own)
 }
 
-// joined reports whether the Pod's member responds, belongs to some cluster and has usable data.
-func (p Pod) joined() bool { return p.Report != nil && p.Report.State == admin.StateJoined }
-
 // adoptCluster is the rule that persists the ID of an existing cluster, if the status has no cluster ID but the members
 // already belong to a cluster.
 func adoptCluster(want Spec, seen Observation) (Step, bool) {
@@ -101,7 +98,7 @@ func adoptCluster(want Spec, seen Observation) (Step, bool) {
 	clusterID := "" // the cluster of the members that have been checked so far
 	servedClients := false
 	for _, p := range seen.Pods {
-		if !p.joined() {
+		if !p.Joined() {
 			continue
 		}
 		if clusterID != "" && p.Report.ClusterID != clusterID {
@@ -116,12 +113,12 @@ func adoptCluster(want Spec, seen Observation) (Step, bool) {
 	}
 
 	s := Step{
-		Action:    PatchStatus{AdoptCluster: clusterID, Initialized: servedClients},
+		Action:    model.PatchStatus{AdoptCluster: clusterID, Initialized: servedClients},
 		Reason:    api.ReasonForming,
 		Operation: api.OperationBootstrap,
 		Message:   fmt.Sprintf("adopting cluster %s, to which the members already belong", clusterID),
 	}
-	migrates := func(p Pod) bool { return p.joined() && p.Report.Migration != nil }
+	migrates := func(p Pod) bool { return p.Joined() && p.Report.Migration != nil }
 	if want.Restore != nil || (want.Migration != nil && servedClients && !slices.ContainsFunc(seen.Pods, migrates)) {
 		s.Message += "; spec.bootstrap is skipped, because it never replaces data"
 	}
@@ -157,10 +154,10 @@ func scaleBeforeBootstrap(want Spec, seen Observation) (Step, bool) {
 		return Step{}, false
 	}
 
-	s.Action = ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: need}
+	s.Action = model.ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: need}
 	for _, p := range seen.Pods {
 		if want.Ordinal(p.Name) >= need && (p.Report == nil || p.Report.State != admin.StateUnjoined) {
-			s.Action = Wait{}
+			s.Action = model.Wait{}
 			s.Message = fmt.Sprintf("Pod %s is not needed, but its member does not report an empty volume", p.Name)
 		}
 	}
@@ -189,25 +186,25 @@ func abandonCluster(want Spec, seen Observation) (Step, bool) {
 		return s, true
 	}
 
-	s.Action = PatchStatus{AbandonCluster: true}
+	s.Action = model.PatchStatus{AbandonCluster: true}
 	return s, true
 }
 
 // deleteVolumeThenPod returns the next action toward deleting the claim of Pod p and then the Pod itself, so that the
 // member restarts with an empty volume.
-func deleteVolumeThenPod(seen Observation, p Pod) Action {
+func deleteVolumeThenPod(seen Observation, p Pod) model.Action {
 	// The kubelet of a lost node never confirms a deletion, so force it. This is safe even if the process is still
 	// running, because it is no longer a member, and the next Pod of this name gets a new volume.
 	force := p.NodeLostFor > 0 && p.Report == nil && !p.ForceDeleted
 
-	c, ok := seen.claim(p.Name)
+	c, ok := seen.Claim(p.Name)
 	switch {
 	case p.Terminating && !force:
-		return Wait{}
+		return model.Wait{}
 	case ok && !c.Terminating:
-		return DeleteClaim{Claim: c, Pod: &p}
+		return model.DeleteClaim{Claim: c, Pod: &p}
 	}
-	return DeletePod{Pod: p, StatefulSet: seen.StatefulSet, Force: force}
+	return model.DeletePod{Pod: p, StatefulSet: seen.StatefulSet, Force: force}
 }
 
 // cannotRecover reports whether the cluster can never form a quorum again. That is certain only if all Pods have
@@ -236,18 +233,11 @@ func cannotRecover(want Spec, seen Observation) bool {
 func haveQuorumOfData(seen Observation, voters []string) bool {
 	var n int32
 	for _, id := range voters {
-		if p, ok := seen.podOfMember(id); ok && p.joined() {
+		if p, ok := seen.PodOfMember(id); ok && p.Joined() {
 			n++
 		}
 	}
-	return n >= quorum(len(voters))
-}
-
-// ClusterIDFor returns the ID of the cluster that member bootstraps for the RaftCluster with the given UID. Both inputs
-// are random, and a member ID is never reused. The cluster ID in the status therefore identifies the only disk that may
-// bootstrap the cluster: if that disk is lost, its replacement cannot create a second cluster with the same ID.
-func ClusterIDFor(uid, member string) string {
-	return fmt.Sprintf("%.8x", sha256.Sum256([]byte(uid+"/"+member)))
+	return n >= model.Quorum(len(voters))
 }
 
 // bootstrap is the rule that waits until every desired member reports an empty volume. It then persists the ID of a new
@@ -260,7 +250,7 @@ func bootstrap(want Spec, seen Observation) (Step, bool) {
 	// The cluster has existed, but neither the status nor any member knows its ID. A new, empty cluster would hide that
 	// loss from the clients.
 	if seen.Persisted.Initialized {
-		s.Action = None{}
+		s.Action = model.None{}
 		s.Operation = ""
 		s.Stalled = api.ReasonAllMembersLost
 		s.Reason = api.ReasonAllMembersLost
@@ -273,40 +263,32 @@ func bootstrap(want Spec, seen Observation) (Step, bool) {
 	// Wait for each volume that is known to have held a member's data. Its member may yet report an existing cluster,
 	// which adoptCluster would then adopt.
 	for _, c := range seen.Claims {
-		p, _ := seen.pod(c.Pod)
+		p, _ := seen.Pod(c.Pod)
 		switch {
 		case c.MemberID == "": // no member is known to have used this volume
 		case p.Report == nil:
-			return s.wait("volume %s holds the data of member %s, which does not answer", c.Name, c.MemberID)
+			return s.Wait("volume %s holds the data of member %s, which does not answer", c.Name, c.MemberID)
 		case p.Report.MemberID != c.MemberID:
-			return s.wait("volume %s should hold the data of member %s, but %s reports member %s in state %s%s",
-				c.Name, c.MemberID, p.Name, p.Report.MemberID, p.Report.State, withReason(p.Report.Problem))
+			return s.Wait("volume %s should hold the data of member %s, but %s reports member %s in state %s%s",
+				c.Name, c.MemberID, p.Name, p.Report.MemberID, p.Report.State, model.WithReason(p.Report.Problem))
 		}
 	}
 
 	for n := range want.Replicas {
-		p, ok := seen.pod(want.Pod(n))
+		p, ok := seen.Pod(want.Pod(n))
 		switch {
 		case !ok || p.Report == nil:
-			return s.wait("waiting for %s to answer%s", want.Pod(n), withReason(p.UnreachableReason))
+			return s.Wait("waiting for %s to answer%s", want.Pod(n), model.WithReason(p.UnreachableReason))
 		case p.Report.State != admin.StateUnjoined:
-			return s.wait("%s must have an empty volume, but reports state %s%s",
-				p.Name, p.Report.State, withReason(p.Report.Problem))
+			return s.Wait("%s must have an empty volume, but reports state %s%s",
+				p.Name, p.Report.State, model.WithReason(p.Report.Problem))
 		}
 	}
 
-	first, _ := seen.pod(want.Pod(0))
-	s.Action, s.Reason = PatchStatus{BootstrapMember: first.Report.MemberID}, api.ReasonForming
+	first, _ := seen.Pod(want.Pod(0))
+	s.Action, s.Reason = model.PatchStatus{BootstrapMember: first.Report.MemberID}, api.ReasonForming
 	s.Message = fmt.Sprintf("all members have empty volumes: bootstrapping the cluster on %s", first.Name)
 	return s, true
-}
-
-// withReason returns ": " followed by reason, for appending to a message. It returns "" if reason is empty.
-func withReason(reason string) string {
-	if reason == "" {
-		return ""
-	}
-	return ": " + reason
 }
 
 // requestBootstrap is the rule that asks the member from which the cluster ID was derived to bootstrap the cluster. If
@@ -316,7 +298,7 @@ func requestBootstrap(want Spec, seen Observation) (Step, bool) {
 		return Step{}, false
 	}
 
-	p, ok := seen.podOfMember(seen.Persisted.BootstrapMember)
+	p, ok := seen.PodOfMember(seen.Persisted.BootstrapMember)
 	switch {
 	case !ok || p.Report.State != admin.StateUnjoined:
 		return Step{}, false
@@ -325,7 +307,7 @@ func requestBootstrap(want Spec, seen Observation) (Step, bool) {
 	}
 
 	return Step{
-		Action:    BootstrapCluster{Pod: p},
+		Action:    model.BootstrapCluster{Pod: p},
 		Reason:    api.ReasonForming,
 		Operation: api.OperationBootstrap,
 		Event:     api.EventMemberAdded,
@@ -336,12 +318,13 @@ func requestBootstrap(want Spec, seen Observation) (Step, bool) {
 // awaitQuorum returns the step for a cluster in which no leader with a quorum responds. It repairs nothing, because
 // Kubernetes restarts Pods by itself, and the user must decide what to do about lost data.
 func awaitQuorum(want Spec, seen Observation) Step {
-	s := Step{Action: Wait{}}
-	s.Reason, s.Message = describeNoLeader(seen)
+	s := Step{Action: model.Wait{}}
+	s.Reason, s.Message = model.DescribeNoLeader(seen)
 	if !seen.Persisted.Initialized {
 		s.Reason = api.ReasonForming
 		s.Operation = api.OperationBootstrap
-		s.Message = "waiting for the first member to become leader" + withReason(describeUnhealthy(seen.Pods...))
+		s.Message = "waiting for the first member to become leader" +
+			model.WithReason(model.DescribeUnhealthy(seen.Pods...))
 		return s
 	}
 	if !allAnswered(want, seen) {
@@ -353,20 +336,20 @@ func awaitQuorum(want Spec, seen Observation) Step {
 	m := seen.Membership()
 	switch {
 	case m == nil:
-		s.Action = None{}
+		s.Action = model.None{}
 		s.Reason = api.ReasonAllMembersLost
 		s.Stalled = api.ReasonAllMembersLost
 		s.Message = fmt.Sprintf("no Pod holds data of cluster %s: restore the volumes, "+
 			"restore a backup with kubectl raft restore -n %s %s, or delete and recreate the RaftCluster; members: %s",
 			seen.Persisted.ClusterID, want.Namespace, want.Name, describeVolumes(want, seen))
-		if p, found := find(seen.Pods, isCorrupt); found {
+		if p, found := model.Find(seen.Pods, model.IsCorrupt); found {
 			s.Message = fmt.Sprintf("the data of %s is damaged, and no other member has data: keep the volumes, "+
 				"and restore a backup or export the readable data with "+
 				"raftsman backup create --salvage --data-dir DIR --to LOCATION; members: %s",
 				p.Name, describeVolumes(want, seen))
 		}
 	case !haveQuorumOfData(seen, m.Voters()) || !haveQuorumOfData(seen, m.OldVoters()):
-		s.Action, s.Stalled = None{}, api.ReasonQuorumLost
+		s.Action, s.Stalled = model.None{}, api.ReasonQuorumLost
 		s.Message = fmt.Sprintf("a majority of the voters has lost its data: restore their volumes, "+
 			"or continue with one member by running kubectl raft recover -n %s %s; members: %s",
 			want.Namespace, want.Name, describeVolumes(want, seen))
@@ -376,29 +359,13 @@ func awaitQuorum(want Spec, seen Observation) Step {
 	return s
 }
 
-// isCorrupt reports whether the Pod's member reports that its data is corrupt.
-func isCorrupt(p Pod) bool { return p.Report != nil && p.Report.State == admin.StateCorrupt }
-
-// describeNoLeader returns the reason and the message for a cluster whose leader does not respond to the operator. The
-// cluster may still be serving clients.
-func describeNoLeader(seen Observation) (reason, why string) {
-	switch seen.verdict().Quorum {
-	case admin.QuorumPresent:
-		return api.ReasonMemberUnreachable, "the leader does not answer the operator, but a quorum serves clients"
-	case admin.QuorumUnknown:
-		return api.ReasonMemberUnreachable, "no leader answers the operator, " +
-			"so it is unknown whether a quorum is serving clients"
-	}
-	return api.ReasonQuorumLost, "no leader with a quorum answers"
-}
-
 // allAnswered reports whether every Pod of the StatefulSet exists and its member has responded.
 func allAnswered(want Spec, seen Observation) bool { return len(silentMembers(want, seen)) == 0 }
 
 // silentMembers returns the names of the StatefulSet's Pods that are missing, or whose member has not responded.
 func silentMembers(want Spec, seen Observation) (names []string) {
 	for n := range seen.StatefulSet.Replicas {
-		if p, ok := seen.pod(want.Pod(n)); !ok || p.Report == nil {
+		if p, ok := seen.Pod(want.Pod(n)); !ok || p.Report == nil {
 			names = append(names, want.Pod(n))
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // The rule deleteDeadPods updates Pods even without a quorum, because a new template may be what brings their members
@@ -29,27 +30,29 @@ const restartPatience = time.Minute
 
 // isBetterOffRestarting reports whether the dead, outdated Pod p is more likely to come back with its old template than
 // with the new one.
-func (o Observation) isBetterOffRestarting(p Pod) bool {
+func isBetterOffRestarting(seen Observation, p Pod) bool {
 	if !p.HasBeenReady || p.FailingFor > restartPatience {
 		return false
 	}
 
-	hasPassed := func(other Pod) bool { return !o.outdated(other) && o.vouchesForTemplate(other, p) }
-	return o.hasCanary() && !slices.ContainsFunc(o.Pods, hasPassed)
+	hasPassed := func(other Pod) bool { return !seen.IsOutdated(other) && vouchesForTemplate(seen, other, p) }
+	return hasCanary(seen) && !slices.ContainsFunc(seen.Pods, hasPassed)
 }
 
 // hasCanary reports whether a Pod has the new template, or can get it without replacing a Pod that has worked.
-func (o Observation) hasCanary() bool {
-	if len(o.Pods) < int(o.StatefulSet.Replicas) {
+func hasCanary(seen Observation) bool {
+	if len(seen.Pods) < int(seen.StatefulSet.Replicas) {
 		return true // the missing Pod will be created from the new template
 	}
-	return slices.ContainsFunc(o.Pods, func(p Pod) bool { return !o.outdated(p) || p.Terminating || !p.HasBeenReady })
+	return slices.ContainsFunc(seen.Pods, func(p Pod) bool {
+		return !seen.IsOutdated(p) || p.Terminating || !p.HasBeenReady
+	})
 }
 
 // vouchesForTemplate reports whether canary shows that its template works well enough to give it to the Pod dead.
-func (o Observation) vouchesForTemplate(canary, dead Pod) bool {
+func vouchesForTemplate(seen Observation, canary, dead Pod) bool {
 	switch {
-	case canary.isSteady():
+	case canary.IsSteady():
 		return true
 	case canary.Report == nil || canary.SidecarFailing:
 		return false
@@ -60,7 +63,7 @@ func (o Observation) vouchesForTemplate(canary, dead Pod) bool {
 	// The member runs, but has never been ready. That is excused only if it had no members to form a quorum with: the
 	// dead member was already down when the canary was created, and the old template runs no other member.
 	runsOldTemplate := func(p Pod) bool { return p.Revision == dead.Revision && p.Report != nil }
-	return !canary.CreatedAt.Before(dead.UnreadySince) && !slices.ContainsFunc(o.Pods, runsOldTemplate)
+	return !canary.CreatedAt.Before(dead.UnreadySince) && !slices.ContainsFunc(seen.Pods, runsOldTemplate)
 }
 
 // unprovenPod returns an updated Pod that must stay ready for longer before the rolling update may replace next, or
@@ -69,32 +72,32 @@ func (o Observation) vouchesForTemplate(canary, dead Pod) bool {
 //
 //   - If next does not serve clients, nothing is lost by replacing it, and the update may be its repair.
 //   - If a Pod with the wanted template is older than next, that template ran first, and the user is rolling back.
-func (o Observation) unprovenPod(want Spec, next Pod) (Pod, bool) {
-	ranFirst := func(p Pod) bool { return !o.outdated(p) && p.CreatedAt.Before(next.CreatedAt) }
-	if !o.isServingVoter(next.Name) || slices.ContainsFunc(o.Pods, ranFirst) {
+func unprovenPod(seen Observation, want Spec, next Pod) (Pod, bool) {
+	ranFirst := func(p Pod) bool { return !seen.IsOutdated(p) && p.CreatedAt.Before(next.CreatedAt) }
+	if !seen.IsServingVoter(next.Name) || slices.ContainsFunc(seen.Pods, ranFirst) {
 		return Pod{}, false
 	}
-	return find(o.Pods, func(p Pod) bool { return !o.outdated(p) && p.ReadyFor < want.MinReady })
+	return model.Find(seen.Pods, func(p Pod) bool { return !seen.IsOutdated(p) && p.ReadyFor < want.MinReady })
 }
 
 // deleteNeverReadyPods is the rule that deletes outdated Pods whose members run but have never been ready, if the
 // quorum is lost. For example, two of three Pods have a wrong DNS setting, and the user has reverted the spec. The Pods
 // are not dead, and the rolling update cannot replace them, because it needs a leader.
 func deleteNeverReadyPods(_ Spec, seen Observation) (Step, bool) {
-	if !seen.Persisted.Initialized || seen.verdict().Quorum != admin.QuorumLost {
+	if !seen.Persisted.Initialized || seen.Verdict().Quorum != admin.QuorumLost {
 		return Step{}, false
 	}
 
 	for _, p := range seen.Pods {
-		if p.HasBeenReady || !seen.isMember(p) || !seen.outdated(p) || p.Terminating {
+		if p.HasBeenReady || !seen.IsMember(p) || !seen.IsOutdated(p) || p.Terminating {
 			continue
 		}
-		if seen.deletionLosesNeededData(p) {
+		if seen.DeletionLosesNeededData(p) {
 			continue
 		}
 
 		s := deleteOutdatedPod(seen, p, "and has never been ready")
-		s.Recreates = newPod(p.Name)
+		s.Recreates = model.NewPod(p.Name)
 		return s, true
 	}
 	return Step{}, false

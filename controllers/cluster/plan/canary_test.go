@@ -11,6 +11,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // The rule deleteDeadPods replaces a Pod that has an outdated template and no running member. However, a Pod whose
@@ -149,7 +150,10 @@ func TestRevertReplacesMembersThatNeverJoined(t *testing.T) {
 		},
 		"the new Pods would be rejected": {
 			change: func(seen *Observation) {
-				seen.Refused = map[Recreation]string{newPod("db-1"): "denied", newPod("db-2"): "denied"}
+				seen.Refused = map[model.Recreation]string{
+					model.NewPod("db-1"): "denied",
+					model.NewPod("db-2"): "denied",
+				}
 			},
 		},
 	} {
@@ -165,7 +169,7 @@ func TestRevertReplacesMembersThatNeverJoined(t *testing.T) {
 			x.change(&seen)
 
 			step := Next(w.want, seen, w.now)
-			if _, deleted := step.Action.(DeletePod); deleted != x.wantDeleted {
+			if _, deleted := step.Action.(model.DeletePod); deleted != x.wantDeleted {
 				t.Errorf("step = %s, want DeletePod = %t", step, x.wantDeleted)
 			}
 		})

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // The StorageClass of a claim (PersistentVolumeClaim) is immutable. To change the class, the operator first recreates
@@ -15,23 +16,8 @@ import (
 // tries the rules in a fixed order. OtherClass, on a claim or on the StatefulSet's template, means that it was not
 // created for the spec's class.
 
-// ChangesClass reports whether the StatefulSet or any claim does not have the spec's StorageClass yet.
-func (o Observation) ChangesClass(want Spec) bool {
-	return (o.StatefulSet != nil && o.StatefulSet.OtherClass) || slices.ContainsFunc(o.Claims, want.changesClassOf)
-}
-
-// changesClassOf reports whether claim c must be replaced by a claim with the spec's StorageClass. An Empty claim has
-// no volume yet, so replacing it costs nothing. An existing volume is kept if the spec specifies no class, or if its
-// member is about to be removed anyway.
-func (s Spec) changesClassOf(c Claim) bool {
-	if c.Empty {
-		return c.OtherClass
-	}
-	return c.OtherClass && s.Class != "" && s.isDesired(c.Pod)
-}
-
 // discardsClassOf reports whether claim c, which belongs to a member that is not a voter yet, should be replaced
-// because of its class. It differs from changesClassOf if the user has removed the class from the spec:
+// because of its class. It differs from ChangesClassOf if the user has removed the class from the spec:
 //
 //	claim with the previous class                    changesClassOf   discardsClassOf
 //	has no volume (Empty)                            true             true
@@ -40,25 +26,13 @@ func (s Spec) changesClassOf(c Claim) bool {
 //
 // A new member's volume is cheap to replace, and its class could be what keeps the member from catching up. The result
 // is always false while a new claim would not get the spec's class.
-func (o Observation) discardsClassOf(want Spec, c Claim) bool {
-	return o.providesClass() && (want.changesClassOf(c) || (c.OtherClass && c.CreatedEmpty))
-}
-
-// ClaimsToRetain returns the claims that a change of the StorageClass would delete, although the spec retains the
-// volumes of removed members. The new member needs the claim's name, so the claim itself cannot be kept. The caller
-// must set ClassProblem unless the volumes of these claims survive their deletion.
-func (o Observation) ClaimsToRetain(want Spec) []Claim {
-	if !want.KeepVolumes || !o.Persisted.Initialized {
-		return nil
-	}
-	return slices.DeleteFunc(slices.Clone(o.Claims), func(c Claim) bool {
-		return !want.changesClassOf(c) || c.Empty || c.Terminating || c.Foreign
-	})
+func discardsClassOf(seen Observation, want Spec, c Claim) bool {
+	return providesClass(seen) && (want.ChangesClassOf(c) || (c.OtherClass && c.CreatedEmpty))
 }
 
 // providesClass reports whether new claims would get the spec's StorageClass.
-func (o Observation) providesClass() bool {
-	return !o.StatefulSet.OtherClass && !o.StatefulSet.Terminating && o.ClassProblem == ""
+func providesClass(seen Observation) bool {
+	return !seen.StatefulSet.OtherClass && !seen.StatefulSet.Terminating && seen.ClassProblem == ""
 }
 
 // changeTemplateClass is the rule that recreates the StatefulSet, leaving its Pods running. That is the only way to
@@ -73,23 +47,23 @@ func (o Observation) providesClass() bool {
 // does it wait for the expansion of volumes that are about to be replaced.
 func changeTemplateClass(want Spec, seen Observation) (Step, bool) {
 	set := seen.StatefulSet
-	tooSmall := set.Storage.Cmp(want.Storage) < 0 && slices.ContainsFunc(seen.Claims, want.changesClassOf)
-	tooLarge := set.Storage.Cmp(seen.templateSize(want)) > 0
+	tooSmall := set.Storage.Cmp(want.Storage) < 0 && slices.ContainsFunc(seen.Claims, want.ChangesClassOf)
+	tooLarge := set.Storage.Cmp(templateSize(seen, want)) > 0
 	otherVolumes := set.OtherClass || tooSmall || tooLarge
-	outdated := otherVolumes || seen.changesTemplateAttributes(want)
-	if !outdated || set.Terminating || seen.quorumLost(want) || !seen.canApplyStatefulSet(want) {
+	outdated := otherVolumes || changesTemplateAttributes(seen, want)
+	if !outdated || set.Terminating || seen.QuorumLost(want) || !canApplyStatefulSet(seen, want) {
 		return Step{}, false
 	}
 
 	// recreates lists the objects whose creation is first tried with a dry run. Include a claim only if new volumes are
 	// needed. A different VolumeAttributesClass needs none, so it must not be rejected because a quota is full.
-	recreates := Recreation{StatefulSet: true}
+	recreates := model.Recreation{StatefulSet: true}
 	if otherVolumes {
 		recreates.Member, recreates.Claim = want.Pod(0), true
 	}
 
 	return Step{
-		Action:    RecreateStatefulSet{set},
+		Action:    model.RecreateStatefulSet{set},
 		Recreates: recreates,
 		Reason:    api.ReasonApplyingObjects,
 		Operation: bootstrapOr(seen, ""),
@@ -100,24 +74,24 @@ func changeTemplateClass(want Spec, seen Observation) (Step, bool) {
 // deleteEmptyClaims is the rule that deletes claims that are still waiting for a volume of a previous class, so that
 // the user can correct a wrong class. These claims hold no data, so the rule needs no quorum.
 func deleteEmptyClaims(want Spec, seen Observation) (Step, bool) {
-	if !seen.providesClass() {
+	if !providesClass(seen) {
 		return Step{}, false
 	}
 
 	for _, c := range seen.Claims {
 		// With the old template, the StatefulSet would create the same claim again.
-		earlierAttributes := c.hasEarlierAttributes(want) && !seen.StatefulSet.OtherAttributesClass
-		earlierClass := want.changesClassOf(c) || earlierAttributes
+		earlierAttributes := hasEarlierAttributes(c, want) && !seen.StatefulSet.OtherAttributesClass
+		earlierClass := want.ChangesClassOf(c) || earlierAttributes
 		if !c.Empty || c.Terminating || !earlierClass {
 			continue
 		}
 
 		kind := "VolumeAttributesClass"
-		if want.changesClassOf(c) {
+		if want.ChangesClassOf(c) {
 			kind = "StorageClass"
 		}
 		return Step{
-			Action:    DeleteEmptyClaim{c},
+			Action:    model.DeleteEmptyClaim{c},
 			Reason:    api.ReasonDeletingVolume,
 			Operation: bootstrapOr(seen, api.OperationReplaceMember),
 			Message:   fmt.Sprintf("deleting claim %s, which is not bound yet and has a different %s", c.Name, kind),
@@ -132,10 +106,10 @@ func deleteEmptyClaims(want Spec, seen Observation) (Step, bool) {
 func changeLearnerClass(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	for _, e := range m.Members {
 		// Skip a learner that has the name of a voter, because it is already replacing that voter.
-		if isVoter(e) || keepsUp(leader, e.ID) || len(votersOfSameName(m, e)) > 0 {
+		if model.IsVoter(e) || model.KeepsUp(leader, e.ID) || len(votersOfSameName(m, e)) > 0 {
 			continue
 		}
-		if c, _ := seen.claim(e.Name); seen.discardsClassOf(want, c) && hasTwoCopies(leader) {
+		if c, _ := seen.Claim(e.Name); discardsClassOf(seen, want, c) && hasTwoCopies(leader) {
 			return beginReplacement(want, seen, leader, e, causeClass)
 		}
 	}
@@ -147,14 +121,14 @@ func changeLearnerClass(want Spec, seen Observation, leader Pod, m *Membership) 
 func changeMemberClass(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	var pending []Pod
 	for _, c := range seen.Claims {
-		if p, ok := seen.pod(c.Pod); ok && want.changesClassOf(c) {
+		if p, ok := seen.Pod(c.Pod); ok && want.ChangesClassOf(c) {
 			pending = append(pending, p)
 		}
 	}
 	next := firstToDisrupt(pending, leader)
 
 	switch {
-	case next.Report == nil || !seen.providesClass():
+	case next.Report == nil || !providesClass(seen):
 		return Step{}, false
 	case len(m.Voters()) < 3:
 		return rejectClassChange("replacing a member requires at least three members: " +
@@ -173,7 +147,7 @@ func changeMemberClass(want Spec, seen Observation, leader Pod, m *Membership) (
 // rejectClassChange returns a step that keeps the current StorageClass, and asks the user to resolve problem.
 func rejectClassChange(problem string) Step {
 	return Step{
-		Action:  None{},
+		Action:  model.None{},
 		Reason:  api.ReasonInvalidSpec,
 		Stalled: api.ReasonInvalidSpec,
 		Message: classIsKept + problem,

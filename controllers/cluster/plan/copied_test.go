@@ -10,6 +10,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // The operator keeps volumes that are copies of another cluster's volumes, because they are the user's data, and quotes
@@ -18,7 +19,7 @@ import (
 func TestCopiedVolumesAreKept(t *testing.T) {
 	const problem = "run `raftsman new-cluster`"
 	minAvailable := int32(1)
-	seen := Observation{StatefulSet: &StatefulSet{Replicas: 3}, MinAvailable: &minAvailable}
+	seen := Observation{StatefulSet: &model.StatefulSet{Replicas: 3}, MinAvailable: &minAvailable}
 	for i := range 3 {
 		name := fmt.Sprintf("db-%d", i)
 		seen.Pods = append(seen.Pods, Pod{
@@ -39,7 +40,7 @@ func TestCopiedVolumesAreKept(t *testing.T) {
 	}
 
 	// The user turns db-0 into a new cluster.
-	seen.Persisted = PersistedState{ClusterID: "new", Initialized: true}
+	seen.Persisted = model.PersistedState{ClusterID: "new", Initialized: true}
 	seen.Claims[0].MemberID = "new"
 	seen.Pods[0].Ready = true
 
@@ -73,7 +74,7 @@ func TestCopiedVolumesAreKept(t *testing.T) {
 // The status recommends the copy with the newest log, even if the RaftCluster was copied together with its status. No
 // copy is deleted.
 func TestNewestCopyIsRecommended(t *testing.T) {
-	seen := Observation{StatefulSet: &StatefulSet{Replicas: 3}}
+	seen := Observation{StatefulSet: &model.StatefulSet{Replicas: 3}}
 	// db-1 has the newest log, because the last term counts before the last index.
 	for i, log := range []struct{ lastTerm, lastIndex uint64 }{{2, 90}, {3, 80}, {3, 70}} {
 		seen.Pods = append(seen.Pods, Pod{
@@ -82,7 +83,7 @@ func TestNewestCopyIsRecommended(t *testing.T) {
 		})
 	}
 
-	for _, status := range []PersistedState{{}, {ClusterID: "old"}, {ClusterID: "old", Initialized: true}} {
+	for _, status := range []model.PersistedState{{}, {ClusterID: "old"}, {ClusterID: "old", Initialized: true}} {
 		seen.Persisted = status
 		step := Next(Spec{Name: "db", Namespace: "copy", Replicas: 3}, seen, time.Now())
 		if !step.Done() {

@@ -6,6 +6,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // onlyCopies is the rule for a cluster whose only data is on copies of another cluster's volumes, for example after a
@@ -16,7 +17,7 @@ import (
 // into a new cluster. Those commands delete no volume. Once the new cluster runs, checkCopiedVolumes asks the user to
 // delete the remaining copies.
 func onlyCopies(want Spec, seen Observation) (Step, bool) {
-	if !allAnswered(want, seen) || slices.ContainsFunc(seen.Pods, Pod.joined) {
+	if !allAnswered(want, seen) || slices.ContainsFunc(seen.Pods, Pod.Joined) {
 		return Step{}, false
 	}
 
@@ -39,5 +40,5 @@ func onlyCopies(want Spec, seen Observation) (Step, bool) {
 	}
 
 	reason := api.ReasonVolumesCopied
-	return Step{Action: None{}, Reason: reason, Stalled: reason, Message: message}, true
+	return Step{Action: model.None{}, Reason: reason, Stalled: reason, Message: message}, true
 }

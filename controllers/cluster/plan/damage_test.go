@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // A leader with a damaged store cannot send its data to a new member, so a corrupt member is not replaced and keeps its
@@ -16,7 +17,7 @@ func TestCorruptMemberOutlivesADamagedLeader(t *testing.T) {
 	if step := Next(w.want, seen, w.now); step.Kind() != "ChangeMembership" {
 		t.Errorf("with an intact leader: step = %s, want ChangeMembership", step)
 	}
-	if text := describeDamage(seen); text != "" {
+	if text := model.DescribeDamage(seen); text != "" {
 		t.Errorf("with an intact leader: describeDamage = %q, want none", text)
 	}
 
@@ -25,7 +26,7 @@ func TestCorruptMemberOutlivesADamagedLeader(t *testing.T) {
 	if step := Next(w.want, seen, w.now); step.Kind() == "ChangeMembership" || step.Done() {
 		t.Errorf("with a damaged leader: step = %s, want neither ChangeMembership nor None", step)
 	}
-	if text := describeDamage(seen); !strings.Contains(text, leader.Name+" reports: use --salvage") {
+	if text := model.DescribeDamage(seen); !strings.Contains(text, leader.Name+" reports: use --salvage") {
 		t.Errorf("describeDamage = %q, want it to quote the leader's report", text)
 	}
 }

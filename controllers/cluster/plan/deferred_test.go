@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // These tests run the planner against a simulated cluster (see world_test.go) in which others interfere with the
@@ -15,7 +16,7 @@ import (
 // loseDiskWhileRejected returns a three-member cluster that has run for a minute after db-1 lost its disk, while the
 // API server rejected every step with the type of action. lost is the ID of the member that was on the disk, and
 // applies counts the ApplyObjects steps in that minute.
-func loseDiskWhileRejected(t *testing.T, action Action) (w *world, lost string, applies int) {
+func loseDiskWhileRejected(t *testing.T, action model.Action) (w *world, lost string, applies int) {
 	w = newWorld(rand.New(rand.NewPCG(5, 1)), Spec{Name: "db", Replicas: 3})
 	w.requireDone(t)
 
@@ -35,7 +36,7 @@ func loseDiskWhileRejected(t *testing.T, action Action) (w *world, lost string, 
 // A lost member is replaced even while a housekeeping step keeps being rejected. Once the API server accepts the step
 // again, the cluster reaches its spec.
 func TestRejectedHousekeepingDoesNotDelayReplacement(t *testing.T) {
-	for _, action := range []Action{ApplyObjects{}, SetMinAvailable{}, AnnotateClaim{}} {
+	for _, action := range []model.Action{model.ApplyObjects{}, model.SetMinAvailable{}, model.AnnotateClaim{}} {
 		kind := Step{Action: action}.Kind()
 		w, lost, _ := loseDiskWhileRejected(t, action)
 
@@ -62,7 +63,7 @@ func TestRejectedHousekeepingDoesNotDelayReplacement(t *testing.T) {
 
 // A rejected ApplyObjects is retried after a delay instead of in every reconcile, and the status quotes the rejection.
 func TestRejectedApplyIsRetriedAndReported(t *testing.T) {
-	w, _, applies := loseDiskWhileRejected(t, ApplyObjects{})
+	w, _, applies := loseDiskWhileRejected(t, model.ApplyObjects{})
 	if applies < 2 || applies > 10 { // about 6, because the simulated operator retries every 10 s
 		t.Errorf("attempts at a rejected ApplyObjects in 60 s = %d, want 2 to 10", applies)
 	}
@@ -81,7 +82,7 @@ func TestEditedTemplateIsNotRolledOut(t *testing.T) {
 	w.requireDone(t)
 	pods := w.pods
 	w.editTemplate(0)
-	w.rejectedAction = ApplyObjects{} // the operator cannot revert the edit
+	w.rejectedAction = model.ApplyObjects{} // the operator cannot revert the edit
 	for range 30 {
 		w.tick()
 		w.reconcile()

@@ -9,6 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // Kubernetes keeps a deleted PersistentVolumeClaim, and its data, for as long as a Pod uses it. Deleting that Pod thus
@@ -39,7 +40,7 @@ func TestDeadPodKeepsADeletedClaimThatTheQuorumNeeds(t *testing.T) {
 			seen.StatefulSet.Revision = "new" // makes all Pods outdated
 
 			step := Next(w.want, seen, w.now)
-			if _, deleted := step.Action.(DeletePod); deleted != x.wantDeleted {
+			if _, deleted := step.Action.(model.DeletePod); deleted != x.wantDeleted {
 				t.Errorf("step = %s, want DeletePod = %t", step, x.wantDeleted)
 			}
 		})

@@ -9,6 +9,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // finding is information that a check adds to the step, whichever rule has chosen that step. Empty fields change
@@ -22,7 +23,7 @@ import (
 //	checkBlockedPod   PodBlocked                       Pod db-3 cannot run: exceeded quota; waiting for db-3
 //	checkDeadline     PodBlocked    DeadlineExceeded   ...; operation ScaleOut has made no progress for 10m0s
 //
-// Step.add maintains these invariants:
+// addFinding maintains these invariants:
 //
 //   - A finding neither starts nor prevents an action. It can only change None into Wait. The safety of the cluster
 //     therefore depends on the rules alone.
@@ -82,10 +83,10 @@ var checks = []func(*situation) finding{
 	checkMigration,
 }
 
-// add merges finding f into the step.
-func (s *Step) add(f finding) {
+// addFinding merges finding f into the step.
+func addFinding(s *Step, f finding) {
 	if f.pending && s.Done() {
-		s.Action = Wait{}
+		s.Action = model.Wait{}
 	}
 	if f.stalled != "" && s.Stalled == "" {
 		s.Stalled, s.Refusal = f.stalled, f.refusal
@@ -103,7 +104,7 @@ func (s *Step) add(f finding) {
 }
 
 // ready reports whether the cluster is running and matches its spec, according to the rules and the earlier checks.
-func (s *situation) ready() bool { return s.step.healthy() && s.step.Stalled == "" }
+func (s *situation) ready() bool { return s.step.Healthy() && s.step.Stalled == "" }
 
 // refusedSpec returns a finding that a part of the spec is rejected, or no finding if why is empty. The rest of the
 // spec still takes effect, so a step that is working on the rest keeps its message.
@@ -127,7 +128,7 @@ func checkRolloutProgress(s *situation) finding {
 	}
 
 	total := max(len(s.seen.Pods), int(set.Replicas)) // an evicted Pod is missing until it is recreated
-	return finding{detail: fmt.Sprintf("%d of %d Pods run the new revision", s.seen.updatedPods(), total)}
+	return finding{detail: fmt.Sprintf("%d of %d Pods run the new revision", s.seen.UpdatedPods(), total)}
 }
 
 // checkAdmissionChanges reports the fields that admission has changed, if the cluster is otherwise ready.
@@ -189,14 +190,14 @@ func checkCopiedVolumes(s *situation) finding {
 	var pods, claims []string
 	var firstProblem string
 	for _, p := range s.seen.Pods {
-		if p.Report == nil || p.Report.State != admin.StateCopied || p.Terminating || !s.want.isDesired(p.Name) {
+		if p.Report == nil || p.Report.State != admin.StateCopied || p.Terminating || !s.want.IsDesired(p.Name) {
 			continue
 		}
 		if len(pods) == 0 {
 			firstProblem = p.Report.Problem
 		}
 		pods = append(pods, p.Name)
-		if c, ok := s.seen.claim(p.Name); ok {
+		if c, ok := s.seen.Claim(p.Name); ok {
 			claims = append(claims, c.Name)
 		}
 	}
@@ -208,7 +209,7 @@ func checkCopiedVolumes(s *situation) finding {
 		reason: api.ReasonMemberUnhealthy,
 		cause: fmt.Sprintf("members cannot join because their volumes were copied or moved from other "+
 			"members: %s; if you do not need their data, delete the claims (%s) and then the Pods; %s reports%s",
-			strings.Join(pods, ", "), strings.Join(claims, ", "), pods[0], withReason(firstProblem)),
+			strings.Join(pods, ", "), strings.Join(claims, ", "), pods[0], model.WithReason(firstProblem)),
 	}
 }
 
@@ -217,7 +218,7 @@ func checkLostNodes(s *situation) finding {
 	if !s.step.Waiting() {
 		return finding{}
 	}
-	lost := s.seen.describeLostNodes()
+	lost := s.seen.DescribeLostNodes()
 	if lost == "" {
 		return finding{}
 	}
@@ -242,8 +243,10 @@ func checkBlockedPod(s *situation) finding {
 
 	// An error is no failure yet if Kubernetes is still setting up a Pod that the operation has started. Quote it all
 	// the same, because it may turn out to be permanent.
-	expected := expectedAbsences(s.want, s.seen, s.step)
-	first, hasFailed := find(s.seen.Blocked, func(b BlockedPod) bool { return !slices.Contains(expected, b.Name) })
+	expected := model.ExpectedAbsences(s.want, s.seen, s.step)
+	first, hasFailed := model.Find(s.seen.Blocked, func(b model.BlockedPod) bool {
+		return !slices.Contains(expected, b.Name)
+	})
 	if !hasFailed {
 		first = s.seen.Blocked[0]
 		return finding{detail: fmt.Sprintf("Kubernetes is setting up Pod %s: %s", first.Name, first.Reason)}
@@ -258,7 +261,7 @@ func checkBlockedPod(s *situation) finding {
 
 // checkUpgradePath reports that the version in the spec is rejected.
 func checkUpgradePath(s *situation) finding {
-	return s.refusedSpec(api.ReasonUnsupportedUpgradePath, UnsupportedUpgrade(s.want, s.want.Version, s.seen))
+	return s.refusedSpec(api.ReasonUnsupportedUpgradePath, model.UnsupportedUpgrade(s.want, s.want.Version, s.seen))
 }
 
 // checkDeadline reports the cluster as stalled if the step's operation has made no progress for too long.
@@ -269,7 +272,7 @@ func checkDeadline(s *situation) finding {
 		return finding{} // their duration depends on the data size, and they report their own failures
 	}
 
-	limit := cmp.Or(s.want.ProgressDeadline, DefaultDeadline)
+	limit := cmp.Or(s.want.ProgressDeadline, model.DefaultDeadline)
 	if op == api.OperationRollingUpdate {
 		limit += s.want.MinReady // that delay is not a lack of progress
 	}
@@ -278,7 +281,7 @@ func checkDeadline(s *situation) finding {
 	if !continues || s.step.Stalled != "" || s.now.Sub(last.LastProgressTime.Time) <= limit {
 		return finding{}
 	}
-	if s.seen.hasProgressed() {
+	if s.seen.HasProgressed() {
 		return finding{} // this step's status write will record the progress
 	}
 
@@ -291,12 +294,12 @@ func checkDeadline(s *situation) finding {
 // checkWithheldTemplate explains why Pods with an outdated revision are not replaced in a cluster that is otherwise
 // ready. The rules do not see these Pods as outdated, because withoutRollout hides that.
 func checkWithheldTemplate(s *situation) finding {
-	if !s.ready() || !slices.ContainsFunc(s.seen.Pods, s.seen.outdated) {
+	if !s.ready() || !slices.ContainsFunc(s.seen.Pods, s.seen.IsOutdated) {
 		return finding{}
 	}
 
 	const withheld = "the StatefulSet's template is not rolled out: "
-	if why := UnsupportedUpgrade(s.want, s.seen.StatefulSet.Version, s.seen); why != "" {
+	if why := model.UnsupportedUpgrade(s.want, s.seen.StatefulSet.Version, s.seen); why != "" {
 		return finding{
 			reason:  api.ReasonUnsupportedUpgradePath,
 			message: withheld + why,

@@ -7,11 +7,12 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // This file has the rules that change the number of members. A rule receives the spec (want), the observed state
 // (seen), the leader's Pod and the membership. It returns the next Step and true, or false if it does not apply. A step
-// either acts or, with s.wait, only reports what the operator is waiting for.
+// either acts or, with s.Wait, only reports what the operator is waiting for.
 //
 // A scale-out creates the Pods (scaleOut), adds their members as learners (addLearners), and promotes them once they
 // have caught up (promoteLearners). A member whose data is lost returns with a new ID, and joins in the same way
@@ -28,8 +29,8 @@ import (
 // The same steps also grow a new cluster from its first member. bootstrapOr reports them as the operation Bootstrap in
 // that case.
 //
-// A member is "desired" if its ordinal is below spec.replicas. keepsUp reports whether a member responds to the leader
-// and has caught up. keepsQuorum checks that for a majority of the voters before and after a change.
+// A member is "desired" if its ordinal is below spec.replicas. KeepsUp reports whether a member responds to the leader
+// and has caught up. KeepsQuorum checks that for a majority of the voters before and after a change.
 
 // addLearners is the rule that adds all desired members that have an empty volume and are not in the membership yet. It
 // adds them as learners, in one membership change.
@@ -39,11 +40,11 @@ func addLearners(want Spec, seen Observation, leader Pod, m *Membership) (Step, 
 		Operation: bootstrapOr(seen, api.OperationScaleOut),
 		Event:     api.EventMemberAdded,
 	}
-	change := ChangeMembership{Leader: leader, Index: m.Index}
+	change := model.ChangeMembership{Leader: leader, Index: m.Index}
 	var names []string
 	for _, p := range seen.Pods {
 		empty := p.Report != nil && p.Report.State == admin.StateUnjoined && p.Report.MemberID != ""
-		if !empty || p.Terminating || !want.isDesired(p.Name) || m.has(p.Report.MemberID) {
+		if !empty || p.Terminating || !want.IsDesired(p.Name) || m.Has(p.Report.MemberID) {
 			continue
 		}
 		if lacksClusterVersion(p, leader) {
@@ -51,7 +52,7 @@ func addLearners(want Spec, seen Observation, leader Pod, m *Membership) (Step, 
 		}
 		// If the membership already has a member with this Pod's name, that member has lost its data, and is being
 		// replaced.
-		if len(m.ids(func(e admin.Member) bool { return e.Name == p.Name })) > 0 {
+		if len(m.IDs(func(e admin.Member) bool { return e.Name == p.Name })) > 0 {
 			s.Operation, s.Reason = bootstrapOr(seen, api.OperationReplaceMember), api.ReasonReplacingMember
 		}
 
@@ -74,7 +75,7 @@ func addLearners(want Spec, seen Observation, leader Pod, m *Membership) (Step, 
 // are the voters that it replaces. Their data is certainly lost, because e was added only after their Pod had reported
 // an empty volume.
 func votersOfSameName(m *Membership, e admin.Member) []string {
-	return m.ids(func(o admin.Member) bool { return isVoter(o) && o.Name == e.Name && o.ID != e.ID })
+	return m.IDs(func(o admin.Member) bool { return model.IsVoter(o) && o.Name == e.Name && o.ID != e.ID })
 }
 
 // newLearners returns the IDs of the learners that the spec wants, in two groups: learners that replace a voter whose
@@ -82,7 +83,7 @@ func votersOfSameName(m *Membership, e admin.Member) []string {
 // with another ID.
 func newLearners(want Spec, seen Observation, m *Membership) (replacing, additional []string) {
 	for _, e := range m.Members {
-		if e.Suffrage != admin.SuffrageLearner || !want.isDesired(e.Name) || seen.superseded(e) {
+		if e.Suffrage != admin.SuffrageLearner || !want.IsDesired(e.Name) || superseded(seen, e) {
 			continue
 		}
 		if len(votersOfSameName(m, e)) > 0 {
@@ -103,9 +104,9 @@ func replaceLostMembers(want Spec, seen Observation, leader Pod, m *Membership) 
 	}
 
 	s := Step{Reason: api.ReasonReplacingMember, Operation: bootstrapOr(seen, api.OperationReplaceMember)}
-	change := ChangeMembership{Leader: leader, Index: m.Index}
+	change := model.ChangeMembership{Leader: leader, Index: m.Index}
 	for _, id := range replacing {
-		if !keepsUp(leader, id) {
+		if !model.KeepsUp(leader, id) {
 			continue
 		}
 		e, _ := m.Find(id)
@@ -113,16 +114,16 @@ func replaceLostMembers(want Spec, seen Observation, leader Pod, m *Membership) 
 		change.Remove = append(change.Remove, votersOfSameName(m, e)...)
 	}
 	if len(change.Promote) == 0 {
-		return s.wait("waiting for the new members to catch up: %s%s",
-			m.names(replacing), withObstacle(leader, replacing...))
+		return s.Wait("waiting for the new members to catch up: %s%s",
+			m.Names(replacing), withObstacle(leader, replacing...))
 	}
 
-	after := append(without(m.Voters(), change.Remove), change.Promote...)
-	if !keepsQuorum(leader, m.Voters(), after, seen.terminatingMembers()) {
-		return s.wait("waiting for more healthy voters before replacing %s", m.names(change.Remove))
+	after := append(model.Without(m.Voters(), change.Remove), change.Promote...)
+	if !model.KeepsQuorum(leader, m.Voters(), after, terminatingMembers(seen)) {
+		return s.Wait("waiting for more healthy voters before replacing %s", m.Names(change.Remove))
 	}
 	s.Action, s.Event = change, api.EventMemberReplaced
-	s.Message = "replacing members whose data is lost: " + m.names(change.Promote)
+	s.Message = "replacing members whose data is lost: " + m.Names(change.Promote)
 	return s, true
 }
 
@@ -134,7 +135,7 @@ func scaleOut(want Spec, seen Observation, _ Pod, _ *Membership) (Step, bool) {
 	}
 
 	s := Step{
-		Action:    ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: want.Replicas},
+		Action:    model.ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: want.Replicas},
 		Reason:    api.ReasonAddingLearner,
 		Operation: bootstrapOr(seen, api.OperationScaleOut),
 		Message:   fmt.Sprintf("scaling out from %d to %d Pods", seen.StatefulSet.Replicas, want.Replicas),
@@ -142,7 +143,7 @@ func scaleOut(want Spec, seen Observation, _ Pod, _ *Membership) (Step, bool) {
 
 	for _, c := range seen.Claims {
 		if want.Ordinal(c.Pod) >= seen.StatefulSet.Replicas && c.Terminating {
-			s.Action = Wait{}
+			s.Action = model.Wait{}
 			s.Reason = api.ReasonDeletingVolume
 			s.Message = fmt.Sprintf("waiting for the deletion of the old volume claim %s", c.Name)
 		}
@@ -155,7 +156,7 @@ func scaleOut(want Spec, seen Observation, _ Pod, _ *Membership) (Step, bool) {
 // the spec needs and all have caught up. The cluster therefore never has an intermediate number of voters.
 func promoteLearners(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	before := m.Voters()
-	staying := m.ids(func(e admin.Member) bool { return isVoter(e) && want.isDesired(e.Name) })
+	staying := m.IDs(func(e admin.Member) bool { return model.IsVoter(e) && want.IsDesired(e.Name) })
 	if len(staying) >= int(want.Replicas) {
 		return Step{}, false
 	}
@@ -163,31 +164,31 @@ func promoteLearners(want Spec, seen Observation, leader Pod, m *Membership) (St
 	_, additional := newLearners(want, seen, m)
 	s := Step{Reason: api.ReasonWaitingForLearnerCatchUp, Operation: bootstrapOr(seen, api.OperationScaleOut)}
 	for _, id := range additional {
-		if !keepsUp(leader, id) {
-			return s.wait("waiting for learner %s to catch up%s", m.names([]string{id}), withObstacle(leader, id))
+		if !model.KeepsUp(leader, id) {
+			return s.Wait("waiting for learner %s to catch up%s", m.Names([]string{id}), withObstacle(leader, id))
 		}
 	}
 
 	after := slices.Concat(before, additional)
 	if joined := len(staying) + len(additional); joined < int(want.Replicas) {
 		s.Reason = api.ReasonAddingLearner
-		return s.wait("%d of %d members have joined: waiting for the other Pods", joined, want.Replicas)
+		return s.Wait("%d of %d members have joined: waiting for the other Pods", joined, want.Replicas)
 	}
-	if !keepsQuorum(leader, before, after, seen.terminatingMembers()) {
-		return s.wait("waiting for more healthy voters before changing the membership")
+	if !model.KeepsQuorum(leader, before, after, terminatingMembers(seen)) {
+		return s.Wait("waiting for more healthy voters before changing the membership")
 	}
 	// budget returns the PodDisruptionBudget's minAvailable for a number of voters. It must suffice both before and
 	// after the change.
 	if need := max(budget(len(before)), budget(len(after))); *seen.MinAvailable < need {
-		s.Action = SetMinAvailable{need}
+		s.Action = model.SetMinAvailable{need}
 		s.Reason = api.ReasonPromotingLearners
 		s.Message = "raising the PodDisruptionBudget before adding voters"
 		return s, true
 	}
 
-	s.Action = ChangeMembership{Leader: leader, Index: m.Index, Promote: additional}
+	s.Action = model.ChangeMembership{Leader: leader, Index: m.Index, Promote: additional}
 	s.Reason, s.Event = api.ReasonPromotingLearners, api.EventMemberPromoted
-	s.Message = "promoting learners to voters: " + m.names(additional)
+	s.Message = "promoting learners to voters: " + m.Names(additional)
 	return s, true
 }
 
@@ -200,14 +201,14 @@ func scaleIn(want Spec, seen Observation, _ Pod, m *Membership) (Step, bool) {
 	for _, e := range m.Members {
 		if want.Ordinal(e.Name) >= want.Replicas {
 			return Step{
-				Action:  Wait{},
+				Action:  model.Wait{},
 				Reason:  api.ReasonRemovingMember,
 				Message: fmt.Sprintf("waiting for the removal of member %s", e.Name),
 			}, true
 		}
 	}
 	return Step{
-		Action:    ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: want.Replicas},
+		Action:    model.ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: want.Replicas},
 		Reason:    api.ReasonRemovingMember,
 		Operation: bootstrapOr(seen, api.OperationScaleIn),
 		Message: fmt.Sprintf("deleting the Pods with ordinal %d and higher: "+
@@ -223,20 +224,24 @@ func deleteVolumes(want Spec, seen Observation, _ Pod, m *Membership) (Step, boo
 			continue
 		}
 
-		s := Step{Action: Wait{}, Reason: api.ReasonDeletingVolume, Operation: bootstrapOr(seen, api.OperationScaleIn)}
-		if _, exists := seen.pod(c.Pod); exists {
+		s := Step{
+			Action:    model.Wait{},
+			Reason:    api.ReasonDeletingVolume,
+			Operation: bootstrapOr(seen, api.OperationScaleIn),
+		}
+		if _, exists := seen.Pod(c.Pod); exists {
 			s.Reason, s.Message = api.ReasonRemovingMember, fmt.Sprintf("waiting for the deletion of Pod %s", c.Pod)
 			return s, true
 			// Keep a claim that may hold another program's data, that the spec retains, or whose member is still in the
 			// membership.
 		}
-		if c.Foreign || want.KeepVolumes || m.has(c.MemberID) {
+		if c.Foreign || want.KeepVolumes || m.Has(c.MemberID) {
 			continue
 		}
 
 		s.Message = fmt.Sprintf("deleting volume claim %s: its member was removed from the cluster", c.Name)
 		if !c.Terminating {
-			s.Action = DeleteClaim{Claim: c}
+			s.Action = model.DeleteClaim{Claim: c}
 		}
 		return s, true
 	}
@@ -247,14 +252,14 @@ func deleteVolumes(want Spec, seen Observation, _ Pod, m *Membership) (Step, boo
 // voters need. Other rules raise the budget before a membership change, and this rule lowers it afterwards.
 func relaxDisruptionBudget(_ Spec, seen Observation, _ Pod, m *Membership) (Step, bool) {
 	need := budgetFor(m)
-	if seen.evictionLosesOnlyCopy(m) {
+	if evictionLosesOnlyCopy(seen, m) {
 		need = 1 // block node drains, although that normally must not happen with a single voter (see budget)
 	}
 	if *seen.MinAvailable == need {
 		return Step{}, false
 	}
 	return Step{
-		Action:    SetMinAvailable{need},
+		Action:    model.SetMinAvailable{need},
 		Reason:    api.ReasonApplyingObjects,
 		Operation: seen.Persisted.Operation.Name(),
 		Message:   fmt.Sprintf("updating the PodDisruptionBudget to keep %d voters available", need),

@@ -8,6 +8,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // An in-place restore replaces the data of an initialized cluster with a backup. The operator first shows a plan in the
@@ -44,17 +45,9 @@ import (
 //   - A check that returns a string gives the reason to refuse the restore, or "".
 //   - A check that returns a finding adds an explanation to the message of the step that a rule has chosen.
 //
-// Step.Recreates names the objects that a step deletes and expects to get back: a Pod (newPod), or a Pod and its claim
+// Step.Recreates names the objects that a step deletes and expects to get back: a Pod (NewPod), or a Pod and its claim
 // (newMember). The operator first tests their creation with a dry run. seen.Refused holds the API server's error if
 // that has failed.
-
-// RestoreInPlace is spec.restoreInPlace, together with the backup that it resolves to.
-type RestoreInPlace struct {
-	Request api.RestoreInPlaceSpec
-	// Restore is the backup state that the request selects. While a restore is in progress, it is the state recorded in
-	// the status.
-	Restore Restore
-}
 
 // requestedRestore returns the plan for the request in the spec, in phase Planned or Refused. It returns nil if there
 // is no request, or if the request has already been performed.
@@ -109,10 +102,10 @@ func checkRestoreInPlace(want Spec, seen Observation) string {
 		return "a recovery is in progress"
 	case want.TemplateProblem != "":
 		return want.TemplateProblem
-	case seen.objectsRejected():
+	case objectsRejected(seen):
 		return "the restore must change the StatefulSet, but the spec cannot be applied: see the Ready condition"
-	case seen.Refused[newPod(want.Pod(0))] != "":
-		return "the members would not start again, because " + seen.Refused[newPod(want.Pod(0))]
+	case seen.Refused[model.NewPod(want.Pod(0))] != "":
+		return "the members would not start again, because " + seen.Refused[model.NewPod(want.Pod(0))]
 	}
 
 	// These rules keep the operator from changing the cluster. If one of them applies, its message is the reason.
@@ -125,11 +118,11 @@ func checkRestoreInPlace(want Spec, seen Observation) string {
 	if why := checkPodsStop(seen); why != "" {
 		return why
 	}
-	if loss := seen.lossIfAllPodsStop(); loss != "" {
+	if loss := seen.LossIfAllPodsStop(); loss != "" {
 		return "the old data could not be brought back if the restore fails, because " + loss
 	}
 	// A cluster that is down anyway loses nothing by being stopped, so this check applies only if it could be serving.
-	if why := checkRestart(want, seen); why != "" && seen.mayServe() {
+	if why := checkRestart(want, seen); why != "" && mayServe(seen) {
 		return "the cluster is not stopped, because it could stay down: " + why
 	}
 	return checkDiscarded(discardedByRestore(want, seen), want.InPlace.Request.AcceptDataLoss, "restoreInPlace")
@@ -150,11 +143,11 @@ func beginRestoreInPlace(want Spec, seen Observation) (Step, bool) {
 	p.Phase, p.Message = api.PhaseRunning, ""
 	p.Request = &want.InPlace.Restore.Spec.RestoreOptions
 	if leader, ok := seen.Leader(); ok {
-		m := leader.membership()
+		m := leader.Membership()
 
 		// Record the number of voters if every Pod runs a voter that keeps up. Only then can othersHoldQuorum later
 		// conclude that a rollback does not need the first member's volume.
-		if n := countKeepingUp(leader, m.Voters(), nil); !m.Joint && n == m.requiredPods(want) {
+		if n := model.CountKeepingUp(leader, m.Voters(), nil); !m.Joint && n == m.RequiredPods(want) {
 			p.OldVoters = n
 		}
 	}
@@ -162,7 +155,7 @@ func beginRestoreInPlace(want Spec, seen Observation) (Step, bool) {
 	// If the image in the spec is not the last one with which all members were healthy, its rollout waits until
 	// after the restore.
 	return Step{
-		Action:    PatchStatus{InPlace: p, DeferredImage: seen.unprovenImage(want)},
+		Action:    model.PatchStatus{InPlace: p, DeferredImage: unprovenImage(seen, want)},
 		Reason:    api.ReasonRestoring,
 		Operation: api.OperationRestore,
 		Message:   "beginning the confirmed restore " + p.Plan,
@@ -181,7 +174,7 @@ func continueRestoreInPlace(want Spec, seen Observation) (Step, bool) {
 	case status.Cancelable() && want.InPlace.Request.Cancel == status.Plan:
 		canceling := *status
 		canceling.Phase, canceling.Message = api.PhaseCanceling, "rolling back to the old data"
-		s.Action = PatchStatus{InPlace: &canceling, DeferredImage: seen.unprovenImage(want)}
+		s.Action = model.PatchStatus{InPlace: &canceling, DeferredImage: unprovenImage(seen, want)}
 		s.Message = canceling.Message
 		return s, true
 	case status.Phase == api.PhaseCanceling:
@@ -198,7 +191,7 @@ func continueRestoreInPlace(want Spec, seen Observation) (Step, bool) {
 func enterPhase(s Step, status *api.RestoreInPlaceStatus, phase api.Phase, message string) Step {
 	next := *status
 	next.Phase, next.Message = phase, message
-	s.Action, s.Message = PatchStatus{InPlace: &next}, message
+	s.Action, s.Message = model.PatchStatus{InPlace: &next}, message
 	return s
 }
 
@@ -207,8 +200,8 @@ func enterPhase(s Step, status *api.RestoreInPlaceStatus, phase api.Phase, messa
 // everything that can get in the way.
 func writeStandby(want Spec, seen Observation, s Step) Step {
 	status, j := seen.Persisted.InPlace, seen.Job
-	claim, _ := seen.claim(want.Pod(0))
-	run := RunJob{
+	claim, _ := seen.Claim(want.Pod(0))
+	run := model.RunJob{
 		Member:  want.Pod(0),
 		Image:   seen.Image(want),
 		Key:     restoreJobKey(want, claim, status.NewClusterID+"-"+want.InPlace.Restore.Digest+"-"+claim.UID),
@@ -218,7 +211,7 @@ func writeStandby(want Spec, seen Observation, s Step) Step {
 	if step, found := removeObstacle(want, seen, s, run); found {
 		return step
 	}
-	if !seen.restoreJobSucceeded(run) {
+	if !restoreJobSucceeded(seen, run) {
 		return advanceRestoreJob(want, seen, s, run)
 	}
 
@@ -230,22 +223,22 @@ func writeStandby(want Spec, seen Observation, s Step) Step {
 
 // removeObstacle returns the step that deals with a problem of the restore Job or of the first member's claim. It
 // returns false if there is no such problem. run describes the Job that is wanted.
-func removeObstacle(want Spec, seen Observation, s Step, run RunJob) (_ Step, found bool) {
+func removeObstacle(want Spec, seen Observation, s Step, run model.RunJob) (_ Step, found bool) {
 	j := seen.Job
-	claim, _ := seen.claim(want.Pod(0))
-	stopped := seen.allPodsStopped()
+	claim, _ := seen.Claim(want.Pod(0))
+	stopped := allPodsStopped(seen)
 	// Discard the Job if another client has started a Pod, which could have changed the volume. Also discard it if the
 	// claim is being deleted, because the Job's Pod blocks that deletion.
 	if j != nil && !j.Terminating && (!stopped || claim.Terminating) {
 		return deleteJob(j, s), true
 	}
 	if stopped && claim.Terminating {
-		return s.withWait("%s: waiting until claim %s is gone", s.Message, claim.Name), true
+		return s.WithWait("%s: waiting until claim %s is gone", s.Message, claim.Name), true
 	}
 
 	// A claim without a volume might never be bound if its StorageClass or attributes differ from the spec.
-	if stopped && claim.Empty && (claim.OtherClass || claim.hasEarlierAttributes(want)) {
-		s.Action = DeleteEmptyClaim{claim}
+	if stopped && claim.Empty && (claim.OtherClass || hasEarlierAttributes(claim, want)) {
+		s.Action = model.DeleteEmptyClaim{claim}
 		return s, true
 	}
 
@@ -268,8 +261,8 @@ func removeObstacle(want Spec, seen Observation, s Step, run RunJob) (_ Step, fo
 // and the restored data. The operator gives up the old data only if the other members suffice for a rollback. Otherwise
 // the user must decide.
 func makeRoomForRestore(want Spec, seen Observation, s Step, claim Claim) Step {
-	if seen.allPodsStopped() && othersHoldQuorum(want, seen) && isReplaceable(seen, claim) {
-		s.Action, s.Recreates = DeleteClaim{Claim: claim}, newMember(claim.Pod)
+	if allPodsStopped(seen) && othersHoldQuorum(want, seen) && isReplaceable(seen, claim) {
+		s.Action, s.Recreates = model.DeleteClaim{Claim: claim}, newMember(claim.Pod)
 		s.Message = fmt.Sprintf("volume %s has no room for both the old and the restored data: replacing it",
 			claim.Name)
 		return s
@@ -289,11 +282,11 @@ func othersHoldQuorum(want Spec, seen Observation) bool {
 	voters := seen.Persisted.InPlace.OldVoters
 	var others int32
 	for n := int32(1); n < voters; n++ {
-		if c, _ := seen.claim(want.Pod(n)); c.MemberID != "" && !c.Terminating {
+		if c, _ := seen.Claim(want.Pod(n)); c.MemberID != "" && !c.Terminating {
 			others++
 		}
 	}
-	return others >= quorum(int(voters))
+	return others >= model.Quorum(int(voters))
 }
 
 // isReplaceable reports whether claim c holds an old member's data, and Kubernetes would provide a new volume if it
@@ -306,17 +299,17 @@ func isReplaceable(seen Observation, c Claim) bool {
 // Pod would make a rollback impossible, because its member would move its old data aside.
 func startRestoredMember(want Spec, seen Observation, s Step) Step {
 	status, set := seen.Persisted.InPlace, seen.StatefulSet
-	first, _ := seen.pod(want.Pod(0))
-	claim, hasClaim := seen.claim(want.Pod(0))
+	first, _ := seen.Pod(want.Pod(0))
+	claim, hasClaim := seen.Claim(want.Pod(0))
 	_, hasLeader := seen.Leader()
 
 	// Start the first Pod only once the template abandons the old cluster. Otherwise its member would use the old data.
 	var replicas int32
-	if seen.templateAbandons(status.OldClusterID) {
+	if templateAbandons(seen, status.OldClusterID) {
 		replicas = 1
 	}
 	exists := first.Name != "" && !first.Terminating
-	isOutdated := exists && seen.outdated(first) // the Pod was created from an earlier template
+	isOutdated := exists && seen.IsOutdated(first) // the Pod was created from an earlier template
 
 	// A member with the current template reports that it has not joined a cluster only if it found no restored data.
 	foundNoData := exists && !isOutdated && first.Report != nil && first.Report.State == admin.StateUnjoined
@@ -329,18 +322,18 @@ func startRestoredMember(want Spec, seen Observation, s Step) Step {
 	case volumeLost:
 		return enterPhase(s, status, api.PhaseRunning, "the restored volume was lost before it served clients")
 	case set.Replicas != replicas:
-		s.Action = ScaleStatefulSet{StatefulSet: set, Replicas: replicas}
+		s.Action = model.ScaleStatefulSet{StatefulSet: set, Replicas: replicas}
 		s.Message += ": starting only the restored member"
 	case replicas == 0:
-		return s.withWait("%s: waiting until the StatefulSet's template marks the old cluster as abandoned", s.Message)
+		return s.WithWait("%s: waiting until the StatefulSet's template marks the old cluster as abandoned", s.Message)
 	// A Pod from an older template must be recreated. It can simply be deleted if no member runs in it. If it runs
 	// anything but the restored member, it is deleted only if a dry run shows that it can be recreated.
 	case isOutdated && !first.Running && first.Report == nil:
-		s.Action = DeletePod{Pod: first, StatefulSet: set}
-	case isOutdated && !seen.isMember(first) && seen.Refused[newPod(first.Name)] == "":
-		s.Action, s.Recreates = DeletePod{Pod: first, StatefulSet: set}, newPod(first.Name)
+		s.Action = model.DeletePod{Pod: first, StatefulSet: set}
+	case isOutdated && !seen.IsMember(first) && seen.Refused[model.NewPod(first.Name)] == "":
+		s.Action, s.Recreates = model.DeletePod{Pod: first, StatefulSet: set}, model.NewPod(first.Name)
 	case !hasLeader || len(seen.Pods) > 1:
-		return s.withWait("%s: waiting for the restored member: %s", s.Message, describeVolumes(want, seen))
+		return s.WithWait("%s: waiting for the restored member: %s", s.Message, describeVolumes(want, seen))
 	default:
 		return enterPhase(s, status, api.PhaseCleaningUp, "the restored member has started")
 	}
@@ -348,8 +341,8 @@ func startRestoredMember(want Spec, seen Observation, s Step) Step {
 }
 
 // templateAbandons reports whether new Pods get a template that lists the given cluster ID as abandoned.
-func (o Observation) templateAbandons(cluster string) bool {
-	return o.StatefulSet.Revision != "" && slices.Contains(o.StatefulSet.AbandonedClusters, cluster)
+func templateAbandons(seen Observation, cluster string) bool {
+	return seen.StatefulSet.Revision != "" && slices.Contains(seen.StatefulSet.AbandonedClusters, cluster)
 }
 
 // deleteOldVolumes returns the next step of the phase CleaningUp, which deletes the claims of the other old members. If
@@ -358,10 +351,10 @@ func deleteOldVolumes(want Spec, seen Observation, s Step) Step {
 	for _, c := range seen.Claims {
 		// Skip the first member's claim, which holds the restored data, and any claim that a Pod uses or is about to
 		// use.
-		_, hasPod := seen.pod(c.Pod)
+		_, hasPod := seen.Pod(c.Pod)
 		unused := !hasPod && want.Ordinal(c.Pod) >= max(1, seen.StatefulSet.Replicas)
-		if unused && want.isDesired(c.Pod) && isReplaceable(seen, c) {
-			s.Action, s.Recreates = DeleteClaim{Claim: c}, newMember(c.Pod)
+		if unused && want.IsDesired(c.Pod) && isReplaceable(seen, c) {
+			s.Action, s.Recreates = model.DeleteClaim{Claim: c}, newMember(c.Pod)
 			s.Message = fmt.Sprintf("%s: deleting the old volume %s", s.Message, c.Name)
 			return s
 		}
@@ -386,11 +379,11 @@ func cancelRestore(seen Observation, s Step) Step {
 	case seen.Job != nil:
 		return deleteJob(seen.Job, s)
 	case set.Replicas > 0:
-		s.Action = ScaleStatefulSet{StatefulSet: set}
-	case !seen.templateAbandons(status.NewClusterID):
-		return s.withWait("%s: waiting until the StatefulSet's template marks the new cluster as abandoned", s.Message)
+		s.Action = model.ScaleStatefulSet{StatefulSet: set}
+	case !templateAbandons(seen, status.NewClusterID):
+		return s.WithWait("%s: waiting until the StatefulSet's template marks the new cluster as abandoned", s.Message)
 	case stopping:
-		return s.withWait("%s: waiting for the Pods to stop", s.Message)
+		return s.WithWait("%s: waiting for the Pods to stop", s.Message)
 	default:
 		return enterPhase(s, status, api.PhaseCanceled, "the restore is canceled, and the old members start again; "+
 			"another attempt needs a new request")
@@ -422,13 +415,13 @@ func checkCancelableRestore(s *situation) finding {
 // open to clients, and how to open it if they cannot join.
 func checkClosedAfterRestore(s *situation) finding {
 	leader, ok := s.seen.Leader()
-	if !ok || leader.Report.Open || !s.step.Waiting() || s.seen.Persisted.stoppedForJob() {
+	if !ok || leader.Report.Open || !s.step.Waiting() || s.seen.Persisted.StoppedForJob() {
 		return finding{}
 	}
 
 	// A cluster that is bootstrapped from a backup (isNew) waits for its voters before it is initialized. After an
 	// in-place restore, it waits afterwards.
-	m, initial := leader.membership(), s.seen.Persisted.Restore
+	m, initial := leader.Membership(), s.seen.Persisted.Restore
 	isNew := !s.seen.Persisted.Initialized && initial != nil && !initial.StartedEmpty
 	isRestored := isNew || len(s.seen.Persisted.AbandonedClusters) > 0
 	startsEmpty := !isRestored && !s.seen.Persisted.Initialized
@@ -446,42 +439,15 @@ func checkClosedAfterRestore(s *situation) finding {
 
 	// Scaling in keeps the lowest ordinals, so the first missing member determines the size to suggest.
 	for n := int32(1); n < s.want.Replicas; n++ {
-		if p, _ := s.seen.pod(s.want.Pod(n)); p.Report != nil && keepsUp(leader, p.Report.MemberID) {
+		if p, _ := s.seen.Pod(s.want.Pod(n)); p.Report != nil && model.KeepsUp(leader, p.Report.MemberID) {
 			continue
 		}
 
 		detail := fmt.Sprintf("%s opens to clients once %d members have joined", subject, s.want.Replicas)
-		if s.step.Stalled != "" || s.seen.hasFailedToStart(s.want.Pod(n)) {
+		if s.step.Stalled != "" || s.seen.HasFailedToStart(s.want.Pod(n)) {
 			detail += "; if they cannot join, scale it down: " + scaleCommand(s.want, n)
 		}
 		return finding{detail: detail}
 	}
 	return finding{}
-}
-
-// restoreInPlaceStatus computes status.restoreInPlace. It is the restore in progress if there is one, otherwise the
-// plan for the current request, and otherwise the result of the last restore.
-func restoreInPlaceStatus(want Spec, seen Observation, decided Decisions) *api.RestoreInPlaceStatus {
-	step := decided.Step
-	status := seen.Persisted.InPlace.DeepCopy()
-	if status.InProgress() {
-		status.Phase = jobPhase(status.Phase, step, step.Reason == api.ReasonRestoreFailed)
-		status.Message = step.Message
-		return status
-	}
-
-	p := decided.RequestedRestore
-
-	// Request is set when a restore starts, so without it there is no result to keep.
-	if status == nil || status.Request == nil {
-		return p
-	}
-
-	// The request for a canceled restore usually stays in the spec, and gets no new plan. A new plan would hide the
-	// cancellation, and a script that is waiting for the plan of its next request would mistake it for that plan.
-	request := want.InPlace.Request
-	if p == nil || request.Confirm == status.Plan || request.Cancel == status.Plan {
-		return status
-	}
-	return p
 }

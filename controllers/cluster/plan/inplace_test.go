@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // The restored claim is deleted and recreated between two reconciles. The operator must notice that from the claim
@@ -11,14 +12,14 @@ import (
 func TestRestoreRunsAgainIfItsClaimWasReplaced(t *testing.T) {
 	want := Spec{Name: "db", Replicas: 1}
 	seen := Observation{
-		StatefulSet: &StatefulSet{},
+		StatefulSet: &model.StatefulSet{},
 		Claims:      []Claim{{Pod: want.Pod(0), Empty: true}},
 	}
 	seen.Persisted.InPlace = &api.RestoreInPlaceStatus{Plan: "plan"}
 	seen.Persisted.InPlace.Phase = api.PhaseStarting
 
 	step, _ := continueRestoreInPlace(want, seen)
-	if patch, ok := step.Action.(PatchStatus); !ok || patch.InPlace.Phase != api.PhaseRunning {
+	if patch, ok := step.Action.(model.PatchStatus); !ok || patch.InPlace.Phase != api.PhaseRunning {
 		t.Errorf("step = %s, want a return to the phase Running", step)
 	}
 }
@@ -59,7 +60,7 @@ func TestRestoreOfLatestStateProtectsSilentMembers(t *testing.T) {
 		{
 			name: "the node of db-3 is out of service",
 			change: func(_ *api.RestoreInPlaceSpec, c *recoveryCase) {
-				c.seen.VolumeNodes.Stranded["db-3"] = UnusableNode{Problem: NodeOutOfService}
+				c.seen.VolumeNodes.Stranded["db-3"] = model.UnusableNode{Problem: model.NodeOutOfService}
 			},
 			want: api.PhasePlanned,
 		},

@@ -4,47 +4,13 @@ import (
 	"fmt"
 	"strings"
 
-	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // A restore and a recovery both rewrite a member's volume with a Kubernetes Job, and no member may run in the meantime.
 // This file has the steps that they share: stop all Pods, run the Job, delete the Job, and start the Pods again. Each
 // function takes a partly filled Step s with the caller's reason and message, and completes it.
-
-// Job is the observed state of the Kubernetes Job for a restore, a recovery or a backup.
-type Job struct {
-	Name, UID string
-	// Key is the RunJob.Key with which the Job was created.
-	Key string
-	// PublicKey verifies the signatures that a backup Job creates.
-	PublicKey api.PublicKey
-	// Foreign is true if the Job has another owner. Terminating is true while the Job and its Pods are being deleted.
-	Foreign, Terminating bool
-	// Suspended is true if Kubernetes starts no Pod for the Job.
-	Suspended bool
-	// Failed is true once Kubernetes has given up, or the last attempt has reported that a retry would fail too.
-	Succeeded, Failed bool
-	// Running is true while the container of an attempt is running.
-	Running bool
-	// Pod is the name of the last attempt's Pod. Progress is its latest progress message, if it is running and has one.
-	Pod, Progress string
-	// Problem is the error of the last attempt. For a Foreign Job, it explains the conflict instead.
-	Problem string
-	// Unreachable is true if the last attempt could not list the backups.
-	Unreachable bool
-	// InUse is true if the last attempt found that the backup location belongs to another cluster.
-	InUse bool
-	// NoSuchState is true if the backups do not contain exactly one state that matches the request, or if a cluster
-	// has no state to record because it does not own the location.
-	NoSuchState bool
-	// FullVolumeBytes is the size of the file system if it was too small for the last attempt, and 0 otherwise.
-	FullVolumeBytes int64
-	// Blocked explains why Kubernetes runs no Pod for the unfinished Job. It is empty if a Pod is running or about to
-	// run.
-	Blocked string
-	Result  admin.JobResult
-}
 
 // jobOutcome is the result of the Job that the planner wants to run.
 type jobOutcome int
@@ -58,10 +24,10 @@ const (
 
 // outcomeOf returns the result of the Job that run describes. A result counts only while all Pods are stopped, and only
 // if the observed Job was created for the same task.
-func (o Observation) outcomeOf(run RunJob) jobOutcome {
-	j := o.Job
+func outcomeOf(seen Observation, run model.RunJob) jobOutcome {
+	j := seen.Job
 	switch {
-	case !o.allPodsStopped() || j == nil || !j.performs(run) || j.Blocked != "":
+	case !allPodsStopped(seen) || j == nil || !jobPerforms(j, run) || j.Blocked != "":
 		return jobUnfinished
 	case j.Failed:
 		return jobFailed
@@ -72,41 +38,45 @@ func (o Observation) outcomeOf(run RunJob) jobOutcome {
 }
 
 // allPodsStopped reports whether no member's Pod exists or is about to be created.
-func (o Observation) allPodsStopped() bool { return o.StatefulSet.Replicas == 0 && len(o.Pods) == 0 }
+func allPodsStopped(seen Observation) bool {
+	return seen.StatefulSet.Replicas == 0 && len(seen.Pods) == 0
+}
 
-// performs reports whether j is the operator's Job for the task of run, and is not being deleted.
-func (j *Job) performs(run RunJob) bool { return !j.Foreign && !j.Terminating && j.Key == run.Key }
+// jobPerforms reports whether j is the operator's Job for the task of run, and is not being deleted.
+func jobPerforms(j *model.Job, run model.RunJob) bool {
+	return !j.Foreign && !j.Terminating && j.Key == run.Key
+}
 
 // advanceJob returns the next step toward finishing the Job that run describes: it stops all Pods, deletes any Job for
 // a different task, starts the Job, and waits for it. Call it only while the outcome is jobUnfinished.
-func advanceJob(want Spec, seen Observation, s Step, run RunJob) Step {
+func advanceJob(want Spec, seen Observation, s Step, run model.RunJob) Step {
 	j := seen.Job
 	switch {
 	case seen.StatefulSet.Replicas > 0:
-		s.Action, s.Message = ScaleStatefulSet{StatefulSet: seen.StatefulSet}, s.Message+": stopping all Pods"
+		s.Action, s.Message = model.ScaleStatefulSet{StatefulSet: seen.StatefulSet}, s.Message+": stopping all Pods"
 		return s
 	case len(seen.Pods) > 0:
-		return s.withWait("%s: waiting until Pod %s is gone%s",
-			s.Message, seen.Pods[0].Name, withReason(seen.Pods[0].TerminatingReason))
+		return s.WithWait("%s: waiting until Pod %s is gone%s",
+			s.Message, seen.Pods[0].Name, model.WithReason(seen.Pods[0].TerminatingReason))
 	case j == nil:
 		s.Action, s.Message = run, fmt.Sprintf("%s: starting a Job on the volume of %s", s.Message, run.Member)
 		return s
-	case !j.performs(run):
+	case !jobPerforms(j, run):
 		return deleteJob(j, s)
 	case j.Blocked != "":
 		s.Reason = api.ReasonPodBlocked
-		return s.withWait("%s: Job %s cannot run: %s; %s", s.Message, j.Name, j.Blocked, blockedRemedy(want, seen, run))
+		return s.WithWait("%s: Job %s cannot run: %s; %s", s.Message, j.Name, j.Blocked, blockedRemedy(want, seen, run))
 	}
-	return s.withWait("%s: %s", s.Message, j.describeUnfinished())
+	return s.WithWait("%s: %s", s.Message, describeUnfinishedJob(j))
 }
 
 // blockedRemedy tells the user what to do about a Job whose Pod Kubernetes cannot run.
-func blockedRemedy(want Spec, seen Observation, run RunJob) string {
-	claim, _ := seen.claim(run.Member)
+func blockedRemedy(want Spec, seen Observation, run model.RunJob) string {
+	claim, _ := seen.Claim(run.Member)
 	boundElsewhere := claim.Bound && strings.Contains(seen.Job.Blocked, "node affinity")
 	hasNoData := !seen.Persisted.Initialized || (claim.CreatedEmpty && claim.MemberID == "")
 	// stranded is not empty if no usable node can reach the member's volume.
-	stranded := seen.describeStranded(want, claim)
+	stranded := describeStranded(seen, want, claim)
 
 	switch {
 	// The Job performs a recovery.
@@ -124,9 +94,9 @@ func blockedRemedy(want Spec, seen Observation, run RunJob) string {
 	return "the restore continues once that is corrected"
 }
 
-// describeUnfinished describes a Job that has not ended. A failed attempt is reported in preference to a running
+// describeUnfinishedJob describes a Job that has not ended. A failed attempt is reported in preference to a running
 // attempt, because Kubernetes retries several times even if the Job can never succeed.
-func (j *Job) describeUnfinished() string {
+func describeUnfinishedJob(j *model.Job) string {
 	switch {
 	case j.Problem != "" && j.Progress != "":
 		return fmt.Sprintf("an attempt of Job %s has failed, and Kubernetes is retrying: %s; "+
@@ -142,20 +112,20 @@ func (j *Job) describeUnfinished() string {
 }
 
 // deleteJob turns s into the next step toward deleting j. The Job's Pod must be gone before a member uses the volume.
-func deleteJob(j *Job, s Step) Step {
+func deleteJob(j *model.Job, s Step) Step {
 	switch {
 	case j.Foreign:
-		return s.withWait("%s: %s", s.Message, j.Problem)
+		return s.WithWait("%s: %s", s.Message, j.Problem)
 	case j.Terminating:
-		return s.withWait("%s: waiting until Job %s is gone", s.Message, j.Name)
+		return s.WithWait("%s: waiting until Job %s is gone", s.Message, j.Name)
 	}
-	s.Action, s.Message = DeleteJob{Job: *j}, fmt.Sprintf("%s: deleting Job %s", s.Message, j.Name)
+	s.Action, s.Message = model.DeleteJob{Job: *j}, fmt.Sprintf("%s: deleting Job %s", s.Message, j.Name)
 	return s
 }
 
 // startedAfterJob reports whether the Job is gone and the StatefulSet has at least the given number of replicas again.
-func (o Observation) startedAfterJob(replicas int32) bool {
-	return o.Job == nil && o.StatefulSet.Replicas >= replicas
+func startedAfterJob(seen Observation, replicas int32) bool {
+	return seen.Job == nil && seen.StatefulSet.Replicas >= replicas
 }
 
 // startAfterJob returns the next step after the Job has succeeded: it deletes the Job, and then starts the Pods. Call
@@ -164,7 +134,7 @@ func startAfterJob(seen Observation, s Step, replicas int32) Step {
 	if seen.Job != nil {
 		return deleteJob(seen.Job, s)
 	}
-	s.Action = ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: replicas}
+	s.Action = model.ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: replicas}
 	s.Message += ": starting the Pods"
 	return s
 }

@@ -6,6 +6,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // This file has rules that need a leader with a quorum (see quorumRules in next.go). They complete the creation of a
@@ -13,7 +14,7 @@ import (
 // them, m is the leader's membership, and seen.Persisted is the state that is stored in the RaftCluster's status.
 //
 // A member is "desired" if its ordinal is below spec.replicas. It "keeps up" if it has responded to the leader recently
-// and has caught up. It is "healthy" if it keeps up and does not report a problem of its own. keepsQuorum(leader,
+// and has caught up. It is "healthy" if it keeps up and does not report a problem of its own. KeepsQuorum(leader,
 // before, after, disrupted) checks that a majority of both voter lists keeps up, not counting the disrupted members.
 //
 // A Pod's name outlives its data. If the volume of demo-1 is lost, the Pod returns with a new member ID, and the
@@ -27,7 +28,7 @@ func awaitMembershipChange(_ Spec, seen Observation, _ Pod, m *Membership) (Step
 	}
 
 	return Step{
-		Action:    Wait{},
+		Action:    model.Wait{},
 		Reason:    pendingChangeReason(seen, m),
 		Operation: bootstrapOr(seen, ""),
 		Message:   fmt.Sprintf("waiting for the membership change at index %d to complete", m.Index),
@@ -58,12 +59,12 @@ func pendingChangeReason(seen Observation, m *Membership) string {
 func initialize(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	voters := m.Voters()
 	if seen.Persisted.Initialized || len(voters) != int(want.Replicas) ||
-		countKeepingUp(leader, voters, nil) < int32(len(voters)) {
+		model.CountKeepingUp(leader, voters, nil) < int32(len(voters)) {
 		return Step{}, false
 	}
 
 	return Step{
-		Action:    PatchStatus{Initialized: true},
+		Action:    model.PatchStatus{Initialized: true},
 		Reason:    api.ReasonOpeningToClients,
 		Operation: api.OperationBootstrap,
 		Message:   fmt.Sprintf("all %d voters are healthy", len(voters)),
@@ -78,9 +79,9 @@ func openToClients(want Spec, seen Observation, leader Pod, m *Membership) (Step
 	}
 
 	isEmpty := leader.Report.Revision <= 1 // otherwise it has been restored
-	open := OpenToClients{
+	open := model.OpenToClients{
 		Leader:    leader,
-		Standby:   isStandby(want, seen) && (want.Standby || isEmpty),
+		Standby:   model.IsStandby(want, seen) && (want.Standby || isEmpty),
 		Migration: want.Migration != nil && isEmpty,
 	}
 	if open.Standby || open.Migration {
@@ -106,7 +107,7 @@ func openToClients(want Spec, seen Observation, leader Pod, m *Membership) (Step
 // restore starts with a single voter, so an acknowledged write would exist on only one volume. A recovered
 // cluster does not wait, because the user has confirmed a plan that puts availability first.
 func awaitsVoters(want Spec, seen Observation, m *Membership) bool {
-	return !seen.isRecovered() && len(m.Voters()) < int(want.Replicas)
+	return !seen.IsRecovered() && len(m.Voters()) < int(want.Replicas)
 }
 
 // annotateClaims is the rule that records on each claim the ID of the member whose data it holds, once the cluster is
@@ -116,12 +117,12 @@ func annotateClaims(_ Spec, seen Observation, _ Pod, m *Membership) (Step, bool)
 		return Step{}, false
 	}
 	for _, c := range seen.Claims {
-		p, ok := seen.pod(c.Pod)
-		if !ok || c.Terminating || !seen.isMember(p) || p.Report.MemberID == c.MemberID || !m.has(p.Report.MemberID) {
+		p, ok := seen.Pod(c.Pod)
+		if !ok || c.Terminating || !seen.IsMember(p) || p.Report.MemberID == c.MemberID || !m.Has(p.Report.MemberID) {
 			continue
 		}
 		return Step{
-			Action:    AnnotateClaim{Claim: c, MemberID: p.Report.MemberID},
+			Action:    model.AnnotateClaim{Claim: c, MemberID: p.Report.MemberID},
 			Reason:    api.ReasonApplyingObjects,
 			Operation: seen.Persisted.Operation.Name(),
 			Message: fmt.Sprintf("annotating volume claim %s with the ID of its member, %s",
@@ -133,13 +134,13 @@ func annotateClaims(_ Spec, seen Observation, _ Pod, m *Membership) (Step, bool)
 
 // superseded reports whether the Pod named after member e now runs a member with a different ID, which means that the
 // data of e is lost.
-func (o Observation) superseded(e admin.Member) bool {
-	p, ok := o.pod(e.Name)
+func superseded(seen Observation, e admin.Member) bool {
+	p, ok := seen.Pod(e.Name)
 	if !ok || p.Report == nil || p.Report.MemberID == "" || p.Report.MemberID == e.ID {
 		return false
 	}
 	// Believe only an empty member or a member of this cluster. A member of another cluster may be on a wrong volume.
-	return p.Report.State == admin.StateUnjoined || o.isMember(p)
+	return p.Report.State == admin.StateUnjoined || seen.IsMember(p)
 }
 
 // removeLostMembers is the rule that removes a superseded member in two cases: it is a learner, or its successor with
@@ -148,21 +149,22 @@ func (o Observation) superseded(e admin.Member) bool {
 func removeLostMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	var lost []string
 	for _, e := range m.Members {
-		if want.isDesired(e.Name) && seen.superseded(e) && (!isVoter(e) || len(votersOfSameName(m, e)) > 0) {
+		if want.IsDesired(e.Name) && superseded(seen, e) && (!model.IsVoter(e) || len(votersOfSameName(m, e)) > 0) {
 			lost = append(lost, e.ID)
 		}
 	}
 
-	if len(lost) == 0 || !keepsQuorum(leader, m.Voters(), without(m.Voters(), lost), seen.terminatingMembers()) {
+	remaining := model.Without(m.Voters(), lost)
+	if len(lost) == 0 || !model.KeepsQuorum(leader, m.Voters(), remaining, terminatingMembers(seen)) {
 		return Step{}, false
 	}
 
 	return Step{
-		Action:    ChangeMembership{Leader: leader, Index: m.Index, Remove: lost},
+		Action:    model.ChangeMembership{Leader: leader, Index: m.Index, Remove: lost},
 		Reason:    api.ReasonRemovingMember,
 		Operation: bootstrapOr(seen, api.OperationReplaceMember),
 		Event:     api.EventMemberRemoved,
-		Message:   "removing members whose data is lost: " + m.names(lost),
+		Message:   "removing members whose data is lost: " + m.Names(lost),
 	}, true
 }
 
@@ -170,14 +172,15 @@ func removeLostMembers(want Spec, seen Observation, leader Pod, m *Membership) (
 // membership, and then deletes the member's claim and Pod.
 func replaceCorruptMember(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	for _, p := range seen.Pods {
-		if !isCorrupt(p) || !want.isDesired(p.Name) {
+		if !model.IsCorrupt(p) || !want.IsDesired(p.Name) {
 			continue
 		}
 		s := Step{
 			Action:    deleteVolumeThenPod(seen, p),
 			Reason:    api.ReasonReplacingMember,
 			Operation: bootstrapOr(seen, api.OperationReplaceMember),
-			Message:   fmt.Sprintf("replacing %s because its data is corrupt%s", p.Name, withReason(p.Report.Problem)),
+			Message: fmt.Sprintf("replacing %s because its data is corrupt%s",
+				p.Name, model.WithReason(p.Report.Problem)),
 			Recreates: recreationOfVolume(seen, p),
 		}
 		if leader.Report.Damage != "" {
@@ -186,19 +189,19 @@ func replaceCorruptMember(want Spec, seen Observation, leader Pod, m *Membership
 			return Step{}, false
 		}
 
-		ids := m.ids(func(e admin.Member) bool { return e.Name == p.Name })
+		ids := m.IDs(func(e admin.Member) bool { return e.Name == p.Name })
 		if len(ids) == 0 {
 			// The member has already been removed, so its claim and Pod can be deleted.
 			return s, true
 		}
 
 		// The corrupt member does not count toward either quorum, even if it still responds.
-		after := without(m.Voters(), ids)
-		if len(after) == 0 || !keepsQuorum(leader, m.Voters(), after, append(seen.terminatingMembers(), ids...)) {
-			s.Action, s.Message = Wait{}, s.Message+"; waiting for more healthy voters before removing it"
+		after := model.Without(m.Voters(), ids)
+		if len(after) == 0 || !model.KeepsQuorum(leader, m.Voters(), after, append(terminatingMembers(seen), ids...)) {
+			s.Action, s.Message = model.Wait{}, s.Message+"; waiting for more healthy voters before removing it"
 			return s, true
 		}
-		s.Action, s.Event = ChangeMembership{Leader: leader, Index: m.Index, Remove: ids}, api.EventMemberRemoved
+		s.Action, s.Event = model.ChangeMembership{Leader: leader, Index: m.Index, Remove: ids}, api.EventMemberRemoved
 		return s, true
 	}
 	return Step{}, false
@@ -208,9 +211,9 @@ func replaceCorruptMember(want Spec, seen Observation, leader Pod, m *Membership
 // generates a new ID.
 func restartRemovedMember(want Spec, seen Observation, _ Pod, _ *Membership) (Step, bool) {
 	for _, p := range seen.Pods {
-		if p.Report != nil && p.Report.State == admin.StateRemoved && want.isDesired(p.Name) && !p.Terminating {
+		if p.Report != nil && p.Report.State == admin.StateRemoved && want.IsDesired(p.Name) && !p.Terminating {
 			return Step{
-				Action:    DeletePod{Pod: p, StatefulSet: seen.StatefulSet},
+				Action:    model.DeletePod{Pod: p, StatefulSet: seen.StatefulSet},
 				Reason:    api.ReasonReplacingMember,
 				Operation: bootstrapOr(seen, api.OperationReplaceMember),
 				Message:   fmt.Sprintf("%s was removed from the cluster: restarting it with a new member ID", p.Name),
@@ -231,11 +234,11 @@ func restartRemovedMember(want Spec, seen Observation, _ Pod, _ *Membership) (St
 // Steps 1 and 3 can wait for healthy members forever, if a member needs a pending Pod update to become healthy.
 // orUpdateOfUnhealthy therefore replaces such a wait with that update.
 func removeMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
-	removed := m.ids(func(e admin.Member) bool { return want.Ordinal(e.Name) >= want.Replicas })
+	removed := m.IDs(func(e admin.Member) bool { return want.Ordinal(e.Name) >= want.Replicas })
 	_, promoted := newLearners(want, seen, m)
-	promoted = slices.DeleteFunc(promoted, func(id string) bool { return !keepsUp(leader, id) })
+	promoted = slices.DeleteFunc(promoted, func(id string) bool { return !model.KeepsUp(leader, id) })
 	before := m.Voters()
-	after := append(without(m.Voters(), removed), promoted...)
+	after := append(model.Without(m.Voters(), removed), promoted...)
 	if len(removed) == 0 || len(after) == 0 {
 		return Step{}, false
 	}
@@ -243,31 +246,31 @@ func removeMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step
 	s := Step{
 		Reason:    api.ReasonRemovingMember,
 		Operation: bootstrapOr(seen, api.OperationScaleIn),
-		Message:   "scaling in: removing members " + m.names(removed),
+		Message:   "scaling in: removing members " + m.Names(removed),
 	}
 
 	// The old voters only have to commit this change, so it is enough that their Pods are not terminating. The new
 	// voters must carry the cluster afterwards, so members that are failing or losing their claim do not count either.
-	unreliable := append(seen.membersBeingDeleted(), seen.unavailableMembers()...)
-	enoughRemain := countKeepingUp(leader, after, unreliable) >= quorum(len(after))
-	if !enoughRemain || !keepsQuorum(leader, before, after, seen.terminatingMembers()) {
+	unreliable := append(seen.MembersBeingDeleted(), unavailableMembers(seen)...)
+	enoughRemain := model.CountKeepingUp(leader, after, unreliable) >= model.Quorum(len(after))
+	if !enoughRemain || !model.KeepsQuorum(leader, before, after, terminatingMembers(seen)) {
 		return orUpdateOfUnhealthy(want, seen, leader, awaitRemainingMembers(want, seen, m, s)), true
 	}
 
 	// budget returns the PodDisruptionBudget's minAvailable for a number of voters.
 	if need := max(budget(len(before)), budget(len(after))); *seen.MinAvailable < need {
-		s.Action = SetMinAvailable{need}
+		s.Action = model.SetMinAvailable{need}
 		return s, true
 	}
 	// Only a current voter can take over. If none stays, the leader removes itself and promotes the learners in one
 	// change.
 	if slices.Contains(removed, leader.Report.MemberID) {
-		if stay := without(before, removed); len(stay) > 0 {
+		if stay := model.Without(before, removed); len(stay) > 0 {
 			return orUpdateOfUnhealthy(want, seen, leader, transferLeadership(seen, leader, stay, s)), true
 		}
 	}
 
-	s.Action = ChangeMembership{Leader: leader, Index: m.Index, Promote: promoted, Remove: removed}
+	s.Action = model.ChangeMembership{Leader: leader, Index: m.Index, Promote: promoted, Remove: removed}
 	s.Event = api.EventMemberRemoved
 	return s, true
 }
@@ -276,14 +279,14 @@ func removeMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step
 // StatefulSet was already scaled down, the step restores its Pods, because the remaining members may need them to
 // recover.
 func awaitRemainingMembers(want Spec, seen Observation, m *Membership, s Step) Step {
-	needed := m.requiredPods(want)
+	needed := m.RequiredPods(want)
 	if seen.StatefulSet.Replicas >= needed {
-		s.Action = Wait{}
+		s.Action = model.Wait{}
 		s.Message += "; waiting for more healthy voters among the remaining members"
 		return s
 	}
 
-	s.Action = ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: needed}
+	s.Action = model.ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: needed}
 	s.Reason = api.ReasonMemberUnhealthy
 	s.Message = fmt.Sprintf("the StatefulSet was scaled down to %d replicas, "+
 		"but too few of the remaining members are healthy: restoring %d Pods first",
@@ -298,8 +301,8 @@ func awaitRemainingMembers(want Spec, seen Observation, m *Membership, s Step) S
 // provided that clients lose nothing by it: the current leader is unhealthy too, or the cluster is not open to clients
 // yet. For the same reason, a leader that serves well stays until its successor is connected to the other candidates.
 func transferLeadership(seen Observation, leader Pod, candidates []string, s Step) Step {
-	healthy := slices.DeleteFunc(slices.Clone(candidates), func(id string) bool { return !seen.isHealthy(leader, id) })
-	leaderServesWell := !leader.isImpaired() && leader.Report.Open
+	healthy := slices.DeleteFunc(slices.Clone(candidates), func(id string) bool { return !seen.IsHealthy(leader, id) })
+	leaderServesWell := !leader.IsImpaired() && leader.Report.Open
 	if len(healthy) > 0 || leaderServesWell {
 		candidates = healthy
 	}
@@ -307,27 +310,27 @@ func transferLeadership(seen Observation, leader Pod, candidates []string, s Ste
 	best, found := Pod{}, false
 	awaited := "a healthy voter that can become leader"
 	for _, p := range seen.Pods {
-		if p.Report == nil || p.Name == leader.Name || p.Terminating || p.isFailing() {
+		if p.Report == nil || p.Name == leader.Name || p.Terminating || isFailing(p) {
 			continue
 		}
-		if !slices.Contains(candidates, p.Report.MemberID) || !keepsUp(leader, p.Report.MemberID) {
+		if !slices.Contains(candidates, p.Report.MemberID) || !model.KeepsUp(leader, p.Report.MemberID) {
 			continue
 		}
-		if other, cut := seen.cutOffFrom(p, candidates); cut && leaderServesWell {
+		if other, cut := cutOffFrom(seen, p, candidates); cut && leaderServesWell {
 			awaited = fmt.Sprintf("%s and %s to connect to each other", other.Name, p.Name)
 			continue
 		}
-		if !found || seen.isBetterLeader(p, best) {
+		if !found || isBetterLeader(seen, p, best) {
 			best, found = p, true
 		}
 	}
 
 	s.Reason = api.ReasonTransferringLeadership
 	if !found {
-		s.Action, s.Message = Wait{}, s.Message+"; waiting for "+awaited
+		s.Action, s.Message = model.Wait{}, s.Message+"; waiting for "+awaited
 		return s
 	}
-	s.Action, s.Event = TransferLeadership{Leader: leader, To: best}, api.EventLeadershipTransferred
+	s.Action, s.Event = model.TransferLeadership{Leader: leader, To: best}, api.EventLeadershipTransferred
 	s.Message = fmt.Sprintf("transferring leadership from %s to %s", leader.Name, best.Name)
 	return s
 }
@@ -336,8 +339,8 @@ func transferLeadership(seen Observation, leader Pod, candidates []string, s Ste
 //
 // A Pod that has just been restarted has a new IP address, which the members learn at different times. Until then, they
 // can send it neither their votes nor their clients' requests, although the leader may find all of them healthy.
-func (o Observation) cutOffFrom(p Pod, members []string) (Pod, bool) {
-	return find(o.Pods, func(other Pod) bool {
+func cutOffFrom(seen Observation, p Pod, members []string) (Pod, bool) {
+	return model.Find(seen.Pods, func(other Pod) bool {
 		if other.Report == nil || !slices.Contains(members, other.Report.MemberID) {
 			return false
 		}
@@ -351,17 +354,17 @@ func (o Observation) cutOffFrom(p Pod, members []string) (Pod, bool) {
 //
 // The better target is the one with fewer missing connections. In a tie, a Pod with the newest revision is better,
 // because it will not be restarted again.
-func (o Observation) isBetterLeader(p, other Pod) bool {
-	if a, b := o.countMissingConnections(p), o.countMissingConnections(other); a != b {
+func isBetterLeader(seen Observation, p, other Pod) bool {
+	if a, b := countMissingConnections(seen, p), countMissingConnections(seen, other); a != b {
 		return a < b
 	}
-	return o.outdated(other) && !o.outdated(p)
+	return seen.IsOutdated(other) && !seen.IsOutdated(p)
 }
 
 // countMissingConnections returns the number of connections to and from the member in target that are reported as down.
-func (o Observation) countMissingConnections(target Pod) int {
+func countMissingConnections(seen Observation, target Pod) int {
 	n := len(target.Report.Disconnected)
-	for _, p := range o.Pods {
+	for _, p := range seen.Pods {
 		if p.Report != nil && slices.Contains(p.Report.Disconnected, target.Report.MemberID) {
 			n++
 		}

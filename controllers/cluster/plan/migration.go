@@ -1,22 +1,13 @@
 package plan
 
 import (
-	"cmp"
-
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // A migration creates the cluster as a standby of another running cluster, the source. All members therefore have the
 // data before the cut-over, at which the leader freezes the source and opens the cluster.
-
-// Migration is spec.bootstrap.migration, until it is complete.
-type Migration struct {
-	// Source is nil if the credentials cannot be read, in which case Problem explains why.
-	Source  *admin.Source
-	Problem string
-	CutOver bool
-}
 
 // sendMigrationSource is the rule that gives each member the source, because any of them may become the leader. They
 // keep the credentials only in memory.
@@ -27,18 +18,16 @@ func sendMigrationSource(want Spec, seen Observation) (Step, bool) {
 	}
 	isUnreadable := want.Migration != nil && source == nil
 
-	p, found := find(seen.Pods, func(p Pod) bool {
-		return seen.isMigrating(p) && p.Report.Migration.SourceDigest != source.Digest()
+	p, found := model.Find(seen.Pods, func(p Pod) bool {
+		return seen.IsMigrating(p) && p.Report.Migration.SourceDigest != source.Digest()
 	})
 	return Step{
-		Action:    RequestMigration{Pod: p, Source: source},
+		Action:    model.RequestMigration{Pod: p, Source: source},
 		Reason:    api.ReasonMigrating,
 		Operation: seen.Persisted.Operation.Name(),
 		Message:   "sending spec.bootstrap.migration to " + p.Name,
-	}, found && !isUnreadable && !seen.isDeferred(RequestMigration{})
+	}, found && !isUnreadable && !isDeferred(seen, model.RequestMigration{})
 }
-
-func (o Observation) isMigrating(p Pod) bool { return o.isMember(p) && p.Report.Migration != nil }
 
 // checkMigration reports the progress of a migration in a cluster that has nothing else to do.
 func checkMigration(s *situation) finding {
@@ -69,29 +58,4 @@ func checkMigration(s *situation) finding {
 		f.reason = api.ReasonMigrating
 	}
 	return f
-}
-
-// migrationStatus computes status.migration, given its previous value before. Users switch their clients when the phase
-// is Complete.
-func migrationStatus(want Spec, seen Observation, before *api.MigrationStatus) *api.MigrationStatus {
-	leader, hasLeader := seen.Leader()
-	hasEnded := before != nil && (before.Phase == api.PhaseComplete || before.Phase == api.PhaseSkipped)
-
-	switch {
-	case hasLeader && leader.Report.Migration != nil:
-		m := leader.Report.Migration
-		return &api.MigrationStatus{
-			Phase:         api.Phase(cmp.Or(m.Phase, admin.MigrationChecking)),
-			CopiedBytes:   m.CopiedBytes,
-			SnapshotBytes: m.SnapshotBytes,
-			Revision:      m.Revision,
-			Lag:           max(m.SourceRevision-m.Revision, 0),
-			Findings:      m.Findings,
-		}
-	case hasEnded || (want.Migration == nil && before == nil):
-		return before
-	case hasLeader && leader.Report.Open:
-		return &api.MigrationStatus{Phase: api.PhaseComplete, Revision: leader.Report.Revision}
-	}
-	return &api.MigrationStatus{Phase: api.Phase(admin.MigrationChecking)}
 }

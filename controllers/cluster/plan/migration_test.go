@@ -8,11 +8,12 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 func newMigratingWorld(t *testing.T) *world {
 	t.Helper()
-	migration := &Migration{Source: &admin.Source{Endpoints: []string{"http://etcd:2379"}}}
+	migration := &model.Migration{Source: &admin.Source{Endpoints: []string{"http://etcd:2379"}}}
 	w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: 3, Migration: migration})
 	w.awaitReason(t, api.ReasonReadyForCutOver)
 	return w
@@ -49,7 +50,7 @@ func TestAllMembersHaveTheCopyBeforeTheCutOver(t *testing.T) {
 func TestUnfinishedMigrationIsNeverOpened(t *testing.T) {
 	w := newMigratingWorld(t)
 	w.want.Migration = nil
-	w.persisted = PersistedState{}
+	w.persisted = model.PersistedState{}
 
 	w.awaitReason(t, api.ReasonMigrationFailing)
 	w.runFor(30)

@@ -8,6 +8,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // This file chooses the one step that a reconcile performs. Next tries a list of rules in order of priority, and takes
@@ -17,10 +18,6 @@ import (
 // Each rule compares want with seen. want is the desired state, from the RaftCluster's spec. seen is the observed
 // state: the Kubernetes objects, each member's status (its report), and the values that the operator has saved in the
 // RaftCluster's status (seen.Persisted). A claim is a PersistentVolumeClaim.
-
-// DefaultDeadline is how long an operation may make no progress before the cluster is reported as stalled, unless the
-// spec sets another deadline. The operator keeps trying after the deadline.
-const DefaultDeadline = 10 * time.Minute
 
 // rule returns the next step and true if it applies. If it returns false, the step is ignored and the next rule is
 // tried.
@@ -162,12 +159,12 @@ func Next(want Spec, seen Observation, now time.Time) Step {
 	withheld := withholding{refused: seen.Refused}
 	// The Pod template must not be rolled out if it has an unsupported version or a manual edit. In that case,
 	// withoutRollout makes all Pods look up to date to the rules.
-	seenByRules := seen.withoutRollout(want)
+	seenByRules := withoutRollout(seen, want)
 	step := firstStep(want, seenByRules, now, &withheld)
 	step = withheld.explain(step)
 
 	// Finalize an upgrade only if there is nothing else to do.
-	if step.healthy() {
+	if step.Healthy() {
 		if s, ok := finalize(want, seen, now); ok {
 			step = s
 		}
@@ -181,7 +178,7 @@ func Next(want Spec, seen Observation, now time.Time) Step {
 	// The checks add causes and warnings to the step, but never start or prevent an action.
 	s := &situation{want: want, seen: seen, step: step, now: now}
 	for _, check := range checks {
-		s.step.add(check(s))
+		addFinding(&s.step, check(s))
 	}
 	// Clusters that use the operator's default image take turns to roll out a new image. If it is this cluster's turn
 	// and the step changes nothing, return the step that starts the rollout instead.
@@ -197,7 +194,7 @@ func firstStep(want Spec, seen Observation, now time.Time, withheld *withholding
 		}
 	}
 
-	if !seen.Available() && requestsRecovery(want, seen) {
+	if !seen.Available() && model.RequestsRecovery(want, seen) {
 		return proposeRecovery(want, seen, now)
 	}
 	leader, ok := seen.Leader()
@@ -205,37 +202,23 @@ func firstStep(want Spec, seen Observation, now time.Time, withheld *withholding
 		return awaitQuorum(want, seen)
 	}
 	for _, r := range quorumRules {
-		if s, ok := r(want, seen, leader, leader.membership()); ok && withheld.allows(s) {
+		if s, ok := r(want, seen, leader, leader.Membership()); ok && withheld.allows(s) {
 			return s
 		}
 	}
-	if damage := describeDamage(seen); damage != "" {
-		return Step{Action: Wait{}, Reason: api.ReasonMemberUnhealthy, Message: damage}
+	if damage := model.DescribeDamage(seen); damage != "" {
+		return Step{Action: model.Wait{}, Reason: api.ReasonMemberUnhealthy, Message: damage}
 	}
-	return Step{Action: None{}, Reason: api.ReasonQuorumHealthy, Message: "all members are healthy and up to date"}
-}
-
-// CreationRetry decides whether to make the StatefulSet controller retry a rejected Pod creation, for example after a
-// quota was raised. On its own, the controller waits up to 17 minutes, but any change to the StatefulSet makes it retry
-// at once. If due is true, the caller therefore writes at to the annotation api.AnnotationCreationRetriedAt. at is the
-// current minute, so a retry is due at most once a minute.
-func CreationRetry(seen Observation, now time.Time) (at string, due bool) {
-	if len(seen.Blocked) == 0 {
-		return "", false
+	return Step{
+		Action:  model.None{},
+		Reason:  api.ReasonQuorumHealthy,
+		Message: "all members are healthy and up to date",
 	}
-
-	// A blocked Pod that exists was not rejected. It is stuck for another reason, such as scheduling.
-	_, exists := seen.pod(seen.Blocked[0].Name)
-	at = now.UTC().Truncate(time.Minute).Format(time.RFC3339)
-	if exists || seen.StatefulSet.Terminating {
-		return at, false
-	}
-	return at, seen.StatefulSet.CreationRetriedAt != at
 }
 
 func deleting(want Spec, _ Observation) (Step, bool) {
 	return Step{
-		Action:  None{},
+		Action:  model.None{},
 		Reason:  api.ReasonDeleting,
 		Message: "the RaftCluster is being deleted, and its objects with it",
 	}, want.Deleting
@@ -243,7 +226,7 @@ func deleting(want Spec, _ Observation) (Step, bool) {
 
 func paused(want Spec, _ Observation) (Step, bool) {
 	return Step{
-		Action:  None{},
+		Action:  model.None{},
 		Reason:  api.ReasonPaused,
 		Message: "spec.paused is true: reconciliation is paused",
 	}, want.Paused
@@ -264,7 +247,7 @@ func applyObjects(want Spec, seen Observation) (Step, bool) {
 	// Keep the operation in progress, because an operation such as scaling makes the StatefulSet outdated itself.
 	operation := bootstrapOr(seen, seen.Persisted.Operation.Name())
 	s := Step{
-		Action: ApplyObjects{
+		Action: model.ApplyObjects{
 			StatefulSet:  seen.StatefulSet,
 			Image:        seen.Image(want),
 			Replicas:     appliedReplicas(want, seen),
@@ -287,7 +270,7 @@ func appliedReplicas(want Spec, seen Observation) int32 {
 	switch {
 	case seen.StatefulSet != nil: // only the scaling rules change an existing StatefulSet's count
 		return seen.StatefulSet.Replicas
-	case seen.Persisted.stoppedForJob() || restoreGoesFirst(want, seen): // a restore or recovery Job runs first
+	case seen.Persisted.StoppedForJob() || restoreGoesFirst(want, seen): // a restore or recovery Job runs first
 		return 0
 	case seen.Persisted.ClusterID != "": // the cluster exists, but its StatefulSet was deleted
 		return podsBeforeDeletion(want, seen)
@@ -327,7 +310,7 @@ func podsBeforeDeletion(want Spec, seen Observation) int32 {
 	var n int32
 	if leader, ok := seen.Leader(); ok {
 		// The leader knows the membership. Ignore the claims, which may include retained claims of removed members.
-		n = leader.membership().requiredPods(want)
+		n = leader.Membership().RequiredPods(want)
 	} else if len(seen.Claims) > 0 {
 		// Any claim may belong to a member, even a new claim that is not annotated with a member ID yet.
 		highest := seen.Claims[len(seen.Claims)-1] // Claims and Pods are sorted by ordinal
@@ -350,9 +333,9 @@ func hibernate(want Spec, seen Observation) (Step, bool) {
 		return Step{}, false
 	}
 
-	if loss := seen.lossIfAllPodsStop(); loss != "" && seen.StatefulSet.Replicas > 0 {
+	if loss := seen.LossIfAllPodsStop(); loss != "" && seen.StatefulSet.Replicas > 0 {
 		s := Step{Reason: api.ReasonMemberUnhealthy, Operation: api.OperationHibernate}
-		return s.wait("hibernating would lose the quorum, because %s", loss)
+		return s.Wait("hibernating would lose the quorum, because %s", loss)
 	}
 
 	s := Step{
@@ -364,13 +347,13 @@ func hibernate(want Spec, seen Observation) (Step, bool) {
 	// Save the size before the Pods stop, because afterwards no member can be asked how many Pods a quorum needs.
 	switch {
 	case seen.StatefulSet.Replicas > 0 && seen.Persisted.HibernatedReplicas == 0:
-		s.Action = PatchStatus{Hibernated: new(seen.StatefulSet.Replicas)}
+		s.Action = model.PatchStatus{Hibernated: new(seen.StatefulSet.Replicas)}
 	case seen.StatefulSet.Replicas > 0:
-		s.Action = ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: 0}
+		s.Action = model.ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: 0}
 	case len(seen.Pods) > 0:
-		s.Action = Wait{}
+		s.Action = model.Wait{}
 	default:
-		s.Action = None{}
+		s.Action = model.None{}
 		s.Operation = ""
 		s.Message = "replicas is 0: all Pods are stopped, membership and volumes are kept"
 	}
@@ -391,11 +374,12 @@ func resume(_ Spec, seen Observation) (Step, bool) {
 		Message:   "resuming from hibernation",
 	}
 	if seen.StatefulSet.Replicas < seen.Persisted.HibernatedReplicas {
-		s.Action = ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: seen.Persisted.HibernatedReplicas}
+		s.Action = model.ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: seen.Persisted.HibernatedReplicas}
 		return s, true
 	}
 
-	s.Action = PatchStatus{Hibernated: new(int32(0))} // the StatefulSet has its old size, so forget the saved size
+	// The StatefulSet has its old size, so forget the saved size.
+	s.Action = model.PatchStatus{Hibernated: new(int32(0))}
 	return s, true
 }
 
@@ -412,12 +396,12 @@ func restorePods(want Spec, seen Observation) (Step, bool) {
 	}
 
 	s := Step{
-		Action: ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: need},
+		Action: model.ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: need},
 		Reason: api.ReasonQuorumLost,
 		Message: fmt.Sprintf("the StatefulSet was scaled down to %d replicas, but its members need %d Pods",
 			seen.StatefulSet.Replicas, need),
 	}
-	if seen.verdict().Quorum != admin.QuorumLost {
+	if seen.Verdict().Quorum != admin.QuorumLost {
 		s.Reason = api.ReasonMemberUnhealthy
 	}
 	return s, true
@@ -434,7 +418,7 @@ func podsToRestore(want Spec, seen Observation) int32 {
 		return podsBeforeDeletion(want, seen)
 	}
 	if _, hasLeader := seen.Leader(); !hasLeader {
-		return m.requiredPods(want)
+		return m.RequiredPods(want)
 	}
 
 	var need int32
@@ -461,10 +445,10 @@ func deleteDeadPods(_ Spec, seen Observation) (Step, bool) {
 		// A running container that does not answer the operator may still be part of the quorum, so it is spared.
 		// Before a cluster exists, there is no quorum to protect.
 		dead := !p.Ready && p.Report == nil && (!p.Running || !clusterExists)
-		if !dead || !seen.outdated(p) || p.Terminating || seen.isBetterOffRestarting(p) {
+		if !dead || !seen.IsOutdated(p) || p.Terminating || isBetterOffRestarting(seen, p) {
 			continue
 		}
-		if seen.deletionLosesNeededData(p) {
+		if seen.DeletionLosesNeededData(p) {
 			continue
 		}
 
@@ -476,7 +460,7 @@ func deleteDeadPods(_ Spec, seen Observation) (Step, bool) {
 		// resources, it may not fit into the quota even after the deletion, and the member would stay down.
 		hasCrashed := !p.CrashedAt.IsZero()
 		if hasCrashed && p.SuccessorIsLarger {
-			s.Recreates = newPod(p.Name) // withholds the step unless the dry run succeeds
+			s.Recreates = model.NewPod(p.Name) // withholds the step unless the dry run succeeds
 		}
 		return s, true
 	}
@@ -487,17 +471,12 @@ func deleteDeadPods(_ Spec, seen Observation) (Step, bool) {
 // anyway.
 func deleteOutdatedPod(seen Observation, p Pod, detail string) Step {
 	return Step{
-		Action:    DeletePod{Pod: p, StatefulSet: seen.StatefulSet},
+		Action:    model.DeletePod{Pod: p, StatefulSet: seen.StatefulSet},
 		Reason:    api.ReasonRollingUpdate,
 		Operation: bootstrapOr(seen, api.OperationRollingUpdate),
 		Event:     api.EventPodRolled,
 		Message:   fmt.Sprintf("Pod %s has an outdated revision %s", p.Name, detail),
 	}
-}
-
-// outdated reports whether p was created from an older template than the StatefulSet's current template.
-func (o Observation) outdated(p Pod) bool {
-	return o.StatefulSet != nil && o.StatefulSet.Revision != "" && p.Revision != o.StatefulSet.Revision
 }
 
 // bootstrapOr returns the operation Bootstrap until the cluster has been initialized, and op after that.
@@ -506,4 +485,16 @@ func bootstrapOr(seen Observation, op api.OperationType) api.OperationType {
 		return api.OperationBootstrap
 	}
 	return op
+}
+
+// tooOld is the rule that leaves a cluster untouched if it is too old for this operator.
+func tooOld(want Spec, seen Observation) (Step, bool) {
+	why := model.TooOld(want, seen)
+	return Step{
+		Action:  model.None{},
+		Reason:  api.ReasonUnsupportedUpgradePath,
+		Stalled: api.ReasonUnsupportedUpgradePath,
+		Refusal: why,
+		Message: why,
+	}, why != ""
 }

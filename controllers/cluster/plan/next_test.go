@@ -6,6 +6,7 @@ import (
 	"time"
 
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // These tests run the planner against a simulated cluster (see world_test.go). requireDone runs that cluster until it
@@ -37,7 +38,7 @@ func TestStalledAfterDeadline(t *testing.T) {
 	w.requireDone(t)
 	w.template("bad", true)
 	w.want.Replicas = 5
-	for range int(DefaultDeadline/time.Second) + 60 {
+	for range int(model.DefaultDeadline/time.Second) + 60 {
 		w.tick()
 		w.reconcile()
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // This file has the preflight checks for an in-place restore and a recovery. Both operations stop all Pods, so neither
@@ -18,62 +19,28 @@ import (
 // reports. It does not try to predict the scheduler. If a new Pod gets no node after all, the status quotes the
 // scheduler and explains how to cancel the restore.
 
-// NodeProblem is the reason why a node cannot run new Pods, according to its Node object. A higher value is harder to
-// fix.
-type NodeProblem int
-
-// These are the possible node problems.
-const (
-	NodeUsable NodeProblem = iota
-	NodeCordoned
-	NodeNotReady
-	// NodeOutOfService means that the node is not ready, and that an administrator has declared it powered off with the
-	// taint node.kubernetes.io/out-of-service.
-	NodeOutOfService
-	// NodeMissing means that no node matches the volume's node affinity.
-	NodeMissing
-)
-
-// UnusableNode is a node that accepts no new Pods.
-type UnusableNode struct {
-	Problem NodeProblem
-	// Name is empty for NodeMissing.
-	Name string
-}
-
-// VolumeNodes is the state of the nodes that can reach the members' volumes. It is observed only if NeedsVolumeNodes is
-// true and the operator has permission to read nodes. The zero value means that no obstacle is known.
-type VolumeNodes struct {
-	// Stranded lists the members whose volume no usable node can reach, each with the node that is easiest to fix.
-	Stranded map[string]UnusableNode
-	// BackupsElsewhere is true if no usable node can reach both the backup volume and the first member's volume.
-	BackupsElsewhere bool
-	// Problem is the error if the nodes or volumes could not be read.
-	Problem string
-}
-
-// describe returns the problem and its remedy.
-func (n UnusableNode) describe() string {
+// describeUnusableNode returns the problem and its remedy.
+func describeUnusableNode(n model.UnusableNode) string {
 	switch n.Problem {
-	case NodeCordoned:
+	case model.NodeCordoned:
 		return fmt.Sprintf("node %s is cordoned: run kubectl uncordon %[1]s", n.Name)
-	case NodeNotReady:
+	case model.NodeNotReady:
 		return fmt.Sprintf("node %s is not ready: bring it back", n.Name)
-	case NodeOutOfService:
+	case model.NodeOutOfService:
 		return fmt.Sprintf("node %s is out of service: bring it back and remove its taint", n.Name)
 	}
 	return "no node matches the volume's node affinity: add such a node"
 }
 
 // describeStranded explains why no new Pod can use claim c, and how to fix that. It returns "" if no obstacle is known.
-func (o Observation) describeStranded(want Spec, c Claim) string {
-	node, stranded := o.VolumeNodes.Stranded[c.Pod]
+func describeStranded(seen Observation, want Spec, c Claim) string {
+	node, stranded := seen.VolumeNodes.Stranded[c.Pod]
 	if !stranded || c.Terminating {
 		return ""
 	}
 
-	text := fmt.Sprintf("no new Pod can use the volume of %s, because %s", c.Pod, node.describe())
-	if node.Problem >= NodeNotReady && !c.Foreign {
+	text := fmt.Sprintf("no new Pod can use the volume of %s, because %s", c.Pod, describeUnusableNode(node))
+	if node.Problem >= model.NodeNotReady && !c.Foreign {
 		text += fmt.Sprintf(" or, if the node is permanently lost, "+
 			"discard that volume with kubectl delete pvc -n %s %s --wait=false", want.Namespace, c.Name)
 	}
@@ -86,32 +53,12 @@ func describeBackupsElsewhere(want Spec) string {
 		"copy the backups to a bucket or a shared volume, or restore them into a new cluster", want.Pod(0))
 }
 
-// NeedsVolumeNodes reports whether the planner needs Observation.VolumeNodes.
-func (o Observation) NeedsVolumeNodes(want Spec) bool {
-	jobIsBlocked := o.Persisted.InPlace.InProgress() && o.Job != nil && o.Job.Blocked != ""
-	hasRequest := o.hasRestoreRequest(want) || requestsRecovery(want, o)
-	return o.StatefulSet != nil && (hasRequest || jobIsBlocked || o.isBlockedAfterRecovery(want))
-}
-
-// hasRestoreRequest reports whether the spec requests an in-place restore of this cluster that has not started yet.
-func (o Observation) hasRestoreRequest(want Spec) bool {
-	named := string(want.InPlace.Request.ClusterID)
-	return named != "" && named == o.Persisted.ClusterID && !o.Persisted.InPlace.InProgress()
-}
-
-// RestoreRecreation returns the Pod creation that must be tried with a dry run if an in-place restore is requested.
-// Other dry runs happen just before their step. This one must happen earlier, because the request is accepted or
-// rejected before the user confirms it.
-func (o Observation) RestoreRecreation(want Spec) (_ Recreation, needed bool) {
-	return newPod(want.Pod(0)), o.StatefulSet != nil && o.hasRestoreRequest(want)
-}
-
 // mayServe reports whether the cluster is serving clients, or the operator cannot rule that out.
-func (o Observation) mayServe() bool {
-	if leader, ok := o.Leader(); ok {
+func mayServe(seen Observation) bool {
+	if leader, ok := seen.Leader(); ok {
 		return leader.Report.Open
 	}
-	return o.verdict().Quorum != admin.QuorumLost
+	return seen.Verdict().Quorum != admin.QuorumLost
 }
 
 // checkPodsStop returns a message if some Pod would not stop because its node is not ready, and "" otherwise.
@@ -156,9 +103,9 @@ func checkOldPods(want Spec, seen Observation) string {
 		switch {
 		case p.TerminatingReason != "":
 			return fmt.Sprintf("Pod %s does not stop: %s", p.Name, p.TerminatingReason)
-		case p.Ready && p.Report == nil && !p.Terminating && want.isDesired(p.Name):
+		case p.Ready && p.Report == nil && !p.Terminating && want.IsDesired(p.Name):
 			return fmt.Sprintf("%s is ready, but does not answer the operator%s", p.Name,
-				withReason(p.UnreachableReason))
+				model.WithReason(p.UnreachableReason))
 		}
 	}
 	return ""
@@ -166,13 +113,13 @@ func checkOldPods(want Spec, seen Observation) string {
 
 // checkTemplate reports that no member has become ready with the template that all new Pods would get.
 func checkTemplate(want Spec, seen Observation) string {
-	proves := func(p Pod) bool { return p.isSteady() && !seen.outdated(p) }
-	if !slices.ContainsFunc(seen.Pods, seen.outdated) || slices.ContainsFunc(seen.Pods, proves) {
+	proves := func(p Pod) bool { return p.IsSteady() && !seen.IsOutdated(p) }
+	if !slices.ContainsFunc(seen.Pods, seen.IsOutdated) || slices.ContainsFunc(seen.Pods, proves) {
 		return ""
 	}
 
 	// The status records the last image that is known to have worked.
-	proven, image := seen.Persisted.Image, seen.templateImage()
+	proven, image := seen.Persisted.Image, seen.TemplateImage()
 	if proven == "" || proven == image {
 		return "no member is ready with the new Pod template: wait for the rolling update, or revert the spec"
 	}
@@ -186,7 +133,7 @@ func checkTemplate(want Spec, seen Observation) string {
 func checkVolumes(want Spec, seen Observation) string {
 	for _, c := range seen.Claims {
 		inUse := want.Ordinal(c.Pod) < max(want.Replicas, seen.StatefulSet.Replicas)
-		if why := seen.describeStranded(want, c); inUse && why != "" {
+		if why := describeStranded(seen, want, c); inUse && why != "" {
 			return why
 		}
 	}
@@ -201,8 +148,8 @@ func checkVolumes(want Spec, seen Observation) string {
 // that has a node is no obstacle, because it may be failing due to its data, which the restore replaces.
 func checkPendingPods(want Spec, seen Observation) string {
 	for _, blocked := range seen.Blocked {
-		p, exists := seen.pod(blocked.Name)
-		if !want.isDesired(blocked.Name) || (exists && !p.Unscheduled) {
+		p, exists := seen.Pod(blocked.Name)
+		if !want.IsDesired(blocked.Name) || (exists && !p.Unscheduled) {
 			continue
 		}
 

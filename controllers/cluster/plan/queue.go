@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // Upgrading the operator changes the default image of all clusters that do not set spec.image (Spec.FollowsOperator).
@@ -24,50 +25,12 @@ import (
 // cluster a does not finalize its upgrade automatically while c blocks. Finalizing cannot be undone, and the remedy for
 // c may be to roll back the operator.
 
-// BlockingCluster is another cluster whose rollout of the operator's image must finish first. The zero value means that
-// there is none.
-type BlockingCluster struct {
-	// Name includes the namespace.
-	Name string
-	// Stalled is true if the rollout will not finish without intervention.
-	Stalled bool
-}
-
-// IsQueued reports whether the cluster keeps its old image only because its turn has not started yet. want.Image is the
-// operator's image, and o.Persisted is the cluster's status.
-func (o Observation) IsQueued(want Spec) bool {
-	if !want.FollowsOperator || o.Persisted.Image == "" || o.Persisted.Image == want.Image {
-		return false
-	}
-
-	rollout := o.Persisted.Rollout
-	begun := o.templateImage() == want.Image || (rollout != nil && rollout.Image == want.Image)
-	if begun {
-		return false
-	}
-
-	// A rollback never waits for its turn, because it may end an outage. minorOf is nil for an unknown version.
-	goesBack := minorOf(want.Version) != nil && isLater(o.Persisted.Version, want.Version)
-	if goesBack {
-		return false
-	}
-
-	// An unsupported upgrade is rejected rather than queued.
-	return UnsupportedUpgrade(want, want.Version, o) == ""
-}
-
-// DependsOnOthers reports whether the planner needs to know which other cluster is blocking (Observation.Blocking). It
-// does while the cluster waits for its turn, and while its upgrade waits to be finalized.
-func (o Observation) DependsOnOthers(want Spec) bool {
-	return o.IsQueued(want) || (want.FollowsOperator && o.Persisted.Upgrade != nil)
-}
-
 // orStartOfRollout starts the cluster's turn if it can. s is the step that the planner has chosen otherwise. The result
 // is a step that writes status.rollout if the cluster is queued, no other cluster blocks it, and s only waits or does
 // nothing. Otherwise, and in the two cases below, the result is s.
 func orStartOfRollout(want Spec, seen Observation, s Step) Step {
 	stopped := want.Paused || want.Deleting || want.Replicas == 0
-	if s.Acts() || stopped || seen.Blocking.Name != "" || !seen.IsQueued(want) || TooOld(want, seen) != "" {
+	if s.Acts() || stopped || seen.Blocking.Name != "" || !seen.IsQueued(want) || model.TooOld(want, seen) != "" {
 		return s
 	}
 
@@ -85,8 +48,8 @@ func orStartOfRollout(want Spec, seen Observation, s Step) Step {
 		return s
 	}
 
-	healthy := seen.allMembersHealthy() && s.Stalled == ""
-	s.Action = PatchStatus{
+	healthy := seen.AllMembersHealthy() && s.Stalled == ""
+	s.Action = model.PatchStatus{
 		Rollout:       &api.RolloutStatus{Image: want.Image, Blocking: healthy},
 		UnlessBlocked: true,
 	}
@@ -94,22 +57,6 @@ func orStartOfRollout(want Spec, seen Observation, s Step) Step {
 	s.Event = ""
 	s.Message = "changing to the operator's image " + want.Image
 	return s
-}
-
-// rolloutStatus computes status.image and status.rollout. status.image changes, and status.rollout is removed, once the
-// rollout is complete. A cluster that sets spec.image or is being deleted takes no turn, and so has no status.rollout.
-func rolloutStatus(want Spec, seen Observation) (string, *api.RolloutStatus) {
-	switch {
-	case seen.isRolledOut(want):
-		return seen.Image(want), nil
-	case !want.FollowsOperator || want.Deleting:
-		return seen.Persisted.Image, nil
-	case want.Replicas == 0 && seen.Persisted.Rollout != nil && seen.allMembersHealthy():
-		// The cluster is about to hibernate. Stop blocking now, because once the Pods have stopped, nothing shows
-		// whether the image has failed.
-		return seen.Persisted.Image, &api.RolloutStatus{Image: seen.Persisted.Rollout.Image}
-	}
-	return seen.Persisted.Image, seen.Persisted.Rollout
 }
 
 // checkQueue explains in the status what a queued image change is waiting for. It returns a finding, which amends the

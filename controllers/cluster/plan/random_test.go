@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 	"raftsman.dev/hack/seeds"
 )
 
@@ -208,12 +209,13 @@ func checkCoverage(t *testing.T, sum *tally) {
 		}
 	}
 
-	for _, a := range []Action{
-		None{}, Wait{}, ApplyObjects{}, ScaleStatefulSet{}, SetMinAvailable{}, PatchStatus{}, BootstrapCluster{},
-		ChangeMembership{}, TransferLeadership{},
-		OpenToClients{}, AnnotateClaim{}, SetClaimOwner{}, EvictPod{}, DeletePod{}, DeleteClaim{}, ExpandClaim{},
-		RecreateStatefulSet{}, DeleteEmptyClaim{}, FinalizeUpgrade{}, RunJob{}, DeleteJob{}, CreateClaim{},
-		ModifyClaim{}, CreateUpgradeBackup{}, SetRole{},
+	for _, a := range []model.Action{
+		model.None{}, model.Wait{}, model.ApplyObjects{}, model.ScaleStatefulSet{}, model.SetMinAvailable{},
+		model.PatchStatus{}, model.BootstrapCluster{}, model.ChangeMembership{}, model.TransferLeadership{},
+		model.OpenToClients{}, model.AnnotateClaim{}, model.SetClaimOwner{}, model.EvictPod{}, model.DeletePod{},
+		model.DeleteClaim{}, model.ExpandClaim{}, model.RecreateStatefulSet{}, model.DeleteEmptyClaim{},
+		model.FinalizeUpgrade{}, model.RunJob{}, model.DeleteJob{}, model.CreateClaim{}, model.ModifyClaim{},
+		model.CreateUpgradeBackup{}, model.SetRole{},
 	} {
 		if k := (Step{Action: a}).Kind(); sum.kinds[k] == 0 {
 			t.Errorf("no world needed the step %s; there were %v", k, slices.Sorted(maps.Keys(sum.kinds)))

@@ -10,6 +10,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // A recovery resolves a permanent quorum loss. It turns the volume of one member, the survivor, into a new
@@ -45,31 +46,18 @@ import (
 // apart.
 const minObservationGap = 3 * time.Second
 
-// requestsRecovery reports whether the spec requests a recovery of the current cluster.
-func requestsRecovery(want Spec, seen Observation) bool {
-	if want.Recovery == nil || !seen.Persisted.Initialized {
-		return false
-	}
-	return !slices.Contains(seen.Persisted.AbandonedClusters, string(want.Recovery.ClusterID))
-}
-
-// isRecovered reports whether the current cluster was created by a recovery.
-func (o Observation) isRecovered() bool {
-	return o.Persisted.Recovery != nil && o.Persisted.Recovery.NewClusterID == o.Persisted.ClusterID
-}
-
 // proposeRecovery returns the step for spec.recovery while there is no quorum. It rejects the request, publishes a
 // plan, or starts the recovery once the plan is confirmed.
 func proposeRecovery(want Spec, seen Observation, now time.Time) Step {
-	s := Step{Action: None{}, Reason: api.ReasonRecoveryPlanned, Stalled: api.ReasonQuorumLost}
+	s := Step{Action: model.None{}, Reason: api.ReasonRecoveryPlanned, Stalled: api.ReasonQuorumLost}
 	status := seen.Persisted.Recovery
 	planned := status != nil && status.Phase == api.PhasePlanned
 	if refusal := checkRecovery(want, seen); refusal != "" {
 		s.Reason = api.ReasonRecoveryRefused
-		s.Stalled, _ = describeNoLeader(seen)
+		s.Stalled, _ = model.DescribeNoLeader(seen)
 		s.Message = fmt.Sprintf("spec.recovery is rejected: %s; members: %s", refusal, describeVolumes(want, seen))
 		if planned {
-			s.Action = PatchStatus{Recovery: &api.RecoveryStatus{}}
+			s.Action = model.PatchStatus{Recovery: &api.RecoveryStatus{}}
 		}
 		return s
 	}
@@ -79,7 +67,7 @@ func proposeRecovery(want Spec, seen Observation, now time.Time) Step {
 		"the quorum is lost; read the plan in status.recovery, and set spec.recovery.confirm to %q to perform it; %s",
 		p.Plan, p.MayBeLost)
 	if !planned || status.Plan != p.Plan {
-		s.Action = PatchStatus{Recovery: p}
+		s.Action = model.PatchStatus{Recovery: p}
 		return s
 	}
 	if want.Recovery.Confirm == "" {
@@ -95,7 +83,7 @@ func proposeRecovery(want Spec, seen Observation, now time.Time) Step {
 	// provided that enough time has passed since the plan was published.
 	gap := max(minObservationGap, 3*want.ElectionTimeout) + time.Second // PlanTime is rounded down
 	if now.Sub(status.PlanTime.Time).Abs() < gap {
-		s.Action, s.Stalled = Wait{}, ""
+		s.Action, s.Stalled = model.Wait{}, ""
 		s.Message = "the recovery is confirmed: checking that no quorum forms by itself"
 		return s
 	}
@@ -105,7 +93,7 @@ func proposeRecovery(want Spec, seen Observation, now time.Time) Step {
 	stopping := status.DeepCopy()
 	stopping.Phase = api.PhaseStopping
 	return Step{
-		Action:    PatchStatus{Recovery: stopping, DeferredImage: seen.unprovenImage(want)},
+		Action:    model.PatchStatus{Recovery: stopping, DeferredImage: unprovenImage(seen, want)},
 		Reason:    api.ReasonRecovering,
 		Operation: api.OperationRecover,
 		Message:   "beginning the confirmed recovery " + p.Plan,
@@ -116,11 +104,11 @@ func proposeRecovery(want Spec, seen Observation, now time.Time) Step {
 // the check functions that it calls.
 func checkRecovery(want Spec, seen Observation) string {
 	r, m := want.Recovery, seen.Membership()
-	survivor, _ := seen.pod(string(r.Survivor))
+	survivor, _ := seen.Pod(string(r.Survivor))
 	switch {
 	case string(r.ClusterID) != seen.Persisted.ClusterID:
 		return fmt.Sprintf("it specifies cluster %s, but status.clusterID is %s", r.ClusterID, seen.Persisted.ClusterID)
-	case m == nil || !seen.isMember(survivor):
+	case m == nil || !seen.IsMember(survivor):
 		return fmt.Sprintf(
 			"%s does not report any data of this cluster: choose a survivor that has data, or restore a backup",
 			r.Survivor)
@@ -141,7 +129,7 @@ func checkRecovery(want Spec, seen Observation) string {
 
 // checkSurvivor explains why the survivor's volume cannot become the new cluster.
 func checkSurvivor(seen Observation, survivor Pod) string {
-	claim, _ := seen.claim(survivor.Name)
+	claim, _ := seen.Claim(survivor.Name)
 	disk := survivor.Report.Disk
 	switch {
 	case survivorProblem(survivor.Report) != "":
@@ -170,7 +158,7 @@ func checkReadyPods(seen Observation) string {
 // checkNewerLogs reports a usable member that has a newer log than the survivor.
 func checkNewerLogs(seen Observation, survivor Pod) string {
 	for _, p := range seen.Pods {
-		if seen.isMember(p) && survivorProblem(p.Report) == "" && compareLogs(p.Report, survivor.Report) > 0 {
+		if seen.IsMember(p) && survivorProblem(p.Report) == "" && compareLogs(p.Report, survivor.Report) > 0 {
 			return fmt.Sprintf("%s has a newer log than %s: choose the member with the highest lastTerm and, "+
 				"among equals, the highest lastIndex", p.Name, survivor.Name)
 		}
@@ -227,14 +215,14 @@ func otherMembers(want Spec, m *Membership, except string) (names []string) {
 
 // recoveryPlan returns the plan for a request that checkRecovery accepts.
 func recoveryPlan(want Spec, seen Observation, now time.Time) *api.RecoveryStatus {
-	survivor, _ := seen.pod(string(want.Recovery.Survivor))
+	survivor, _ := seen.Pod(string(want.Recovery.Survivor))
 	others := otherMembers(want, seen.Membership(), survivor.Name)
 	members := append([]string{survivor.Name}, others...)
 
 	p := &api.RecoveryStatus{
 		Phase:      api.PhasePlanned,
 		Plan:       planHash(seen, members, discardedCopies(want, seen, survivor)),
-		PlanTime:   statusTime(now),
+		PlanTime:   model.StatusTime(now),
 		Survivor:   survivor.Name,
 		SurvivorID: survivor.Report.MemberID,
 		MayBeLost:  describeLoss(want, seen, survivor, members),
@@ -258,7 +246,7 @@ func planHash(seen Observation, members []string, copies []discardedCopy) string
 	facts := []any{seen.Persisted.ClusterID}
 	for _, name := range members {
 		facts = append(facts, name)
-		if pod, _ := seen.pod(name); seen.isMember(pod) {
+		if pod, _ := seen.Pod(name); seen.IsMember(pod) {
 			facts = append(facts, pod.Report.MemberID, pod.Report.LastTerm, pod.Report.Last)
 		}
 	}
@@ -274,9 +262,9 @@ func planHash(seen Observation, members []string, copies []discardedCopy) string
 // responds.
 func describeEvidence(seen Observation, name string) string {
 	text := describeVolume(seen, name)
-	pod, _ := seen.pod(name)
+	pod, _ := seen.Pod(name)
 	last := seen.LastReports[name]
-	if last.Status == nil || seen.isMember(pod) {
+	if last.Status == nil || seen.IsMember(pod) {
 		return text
 	}
 	at := last.At.UTC().Format(time.RFC3339)
@@ -304,17 +292,17 @@ func continueRecovery(want Spec, seen Observation) (Step, bool) {
 	}
 
 	// The recovery is only planned. Drop the plan if the quorum has returned, or the user has withdrawn the request.
-	s.Action = PatchStatus{Recovery: &api.RecoveryStatus{}}
+	s.Action = model.PatchStatus{Recovery: &api.RecoveryStatus{}}
 	s.Operation = ""
 	s.Message = "dropping the plan of a recovery that is not needed or not requested"
-	return s, seen.Available() || !requestsRecovery(want, seen)
+	return s, seen.Available() || !model.RequestsRecovery(want, seen)
 }
 
 // runRecovery returns the next step toward stopping the Pods and running the recovery Job. The recovery can be canceled
 // only until the Job exists, because a half-converted survivor can start in neither the old nor the new cluster.
 func runRecovery(want Spec, seen Observation, s Step) Step {
 	status, j := seen.Persisted.Recovery, seen.Job
-	claim, exists := seen.claim(status.Survivor)
+	claim, exists := seen.Claim(status.Survivor)
 	volumeGone := !exists || claim.Terminating
 	hasJob := j != nil && !j.Foreign // a foreign Job has the same name, but belongs to something else
 	stopping := status.Phase == api.PhaseStopping
@@ -329,7 +317,7 @@ func runRecovery(want Spec, seen Observation, s Step) Step {
 	switch {
 	case !hasJob && canceled != "":
 		// No Job has touched the volume yet, so it is safe to cancel.
-		s.Action = PatchStatus{Recovery: &api.RecoveryStatus{}}
+		s.Action = model.PatchStatus{Recovery: &api.RecoveryStatus{}}
 		s.Message = "the recovery is canceled: " + canceled
 		return s
 	case j != nil && j.Failed && volumeGone:
@@ -339,17 +327,17 @@ func runRecovery(want Spec, seen Observation, s Step) Step {
 		// The Job for this recovery now exists. Its key is the new cluster ID, which tells it from an earlier Job.
 		running := status.DeepCopy()
 		running.Phase = api.PhaseRunning
-		s.Action = PatchStatus{Recovery: running}
+		s.Action = model.PatchStatus{Recovery: running}
 		return s
 	}
 
 	// advanceJob stops the Pods, creates the Job and waits for it, one step at a time.
-	run := RunJob{Member: status.Survivor, Image: seen.Image(want), Key: status.NewClusterID}
-	switch seen.outcomeOf(run) {
+	run := model.RunJob{Member: status.Survivor, Image: seen.Image(want), Key: status.NewClusterID}
+	switch outcomeOf(seen, run) {
 	case jobUnfinished:
 		return advanceJob(want, seen, s, run)
 	case jobFailed:
-		s.Action, s.Stalled = None{}, api.ReasonQuorumLost
+		s.Action, s.Stalled = model.None{}, api.ReasonQuorumLost
 		s.Message = fmt.Sprintf("the recovery has failed: %s; correct that and delete Job %s to try again; "+
 			"to discard the data of %s instead, delete its volume claim", j.Problem, j.Name, status.Survivor)
 		return s
@@ -358,7 +346,7 @@ func runRecovery(want Spec, seen Observation, s Step) Step {
 	// The Job has succeeded.
 	starting := status.DeepCopy()
 	starting.Phase = api.PhaseStarting
-	s.Action = PatchStatus{Recovery: starting}
+	s.Action = model.PatchStatus{Recovery: starting}
 	s.Message = fmt.Sprintf("cluster %s replaces cluster %s", status.NewClusterID, seen.Persisted.ClusterID)
 	return s
 }
@@ -375,8 +363,8 @@ func checkStopping(want Spec, seen Observation) string {
 	}
 
 	// A member may have returned after the plan was made. Its writes can still be saved.
-	survivor, _ := seen.pod(status.Survivor)
-	if seen.isMember(survivor) {
+	survivor, _ := seen.Pod(status.Survivor)
+	if seen.IsMember(survivor) {
 		if why := checkNewerLogs(seen, survivor); why != "" {
 			return why
 		}
@@ -403,7 +391,7 @@ func adoptAbandonedClusters(_ Spec, seen Observation) (Step, bool) {
 	}
 
 	return Step{
-		Action:    PatchStatus{AbandonedClusters: ids},
+		Action:    model.PatchStatus{AbandonedClusters: ids},
 		Reason:    api.ReasonForming,
 		Operation: api.OperationBootstrap,
 		Message:   "earlier recoveries have abandoned the clusters " + strings.Join(ids, ", "),
@@ -415,36 +403,29 @@ func adoptAbandonedClusters(_ Spec, seen Observation) (Step, bool) {
 func finishRecovery(want Spec, seen Observation, s Step) Step {
 	status, set := seen.Persisted.Recovery, seen.StatefulSet
 	if set.Revision == "" || !slices.Equal(set.AbandonedClusters, seen.Persisted.AbandonedClusters) {
-		return s.withWait("%s: waiting until the StatefulSet's template marks the old cluster as abandoned", s.Message)
+		return s.WithWait("%s: waiting until the StatefulSet's template marks the old cluster as abandoned", s.Message)
 	}
 
 	replicas := max(want.Replicas, want.Ordinal(status.Survivor)+1)
-	if !seen.startedAfterJob(replicas) {
+	if !startedAfterJob(seen, replicas) {
 		return startAfterJob(seen, s, replicas)
 	}
 
 	done := status.DeepCopy()
 	done.Phase = api.PhaseComplete
-	s.Action, s.Event = PatchStatus{Recovery: done}, api.EventRecovered
+	s.Action, s.Event = model.PatchStatus{Recovery: done}, api.EventRecovered
 	s.Message = fmt.Sprintf("%s is the first member of the recovered cluster %s; %s",
 		status.Survivor, status.NewClusterID, status.MayBeLost)
 	return s
 }
 
-// isBlockedAfterRecovery reports whether a recovered cluster still lacks voters and has a Pod that Kubernetes cannot
-// run.
-func (o Observation) isBlockedAfterRecovery(want Spec) bool {
-	leader, ok := o.Leader()
-	return ok && o.isRecovered() && len(o.Blocked) > 0 && len(leader.membership().Voters()) < int(want.Replicas)
-}
-
 // checkStrandedAfterRecovery tells the user how an abandoned member can rejoin if its old volume is on a lost node. The
 // operator does not delete that volume itself, because the volume may hold writes that the recovery has discarded.
 func checkStrandedAfterRecovery(s *situation) finding {
-	if !s.step.Waiting() || !s.seen.isBlockedAfterRecovery(s.want) {
+	if !s.step.Waiting() || !s.seen.IsBlockedAfterRecovery(s.want) {
 		return finding{}
 	}
 
-	claim, _ := s.seen.claim(s.seen.Blocked[0].Name)
-	return finding{detail: s.seen.describeStranded(s.want, claim)}
+	claim, _ := s.seen.Claim(s.seen.Blocked[0].Name)
+	return finding{detail: describeStranded(s.seen, s.want, claim)}
 }

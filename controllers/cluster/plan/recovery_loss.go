@@ -3,6 +3,8 @@ package plan
 import (
 	"fmt"
 	"strings"
+
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // A recovery from quorum loss keeps only the data of one member, the survivor. Writes that existed only on destroyed
@@ -68,17 +70,17 @@ func discardedVolumes(want Spec, seen Observation) (copies []discardedCopy) {
 func silentVolumes(want Spec, seen Observation) (mayReturn, outOfService string) {
 	pods := seen.StatefulSet.Replicas
 	if m := seen.Membership(); m != nil {
-		pods = max(pods, m.requiredPods(want))
+		pods = max(pods, m.RequiredPods(want))
 	}
 
 	var returning, lost []string
 	for _, c := range seen.Claims {
-		p, hasPod := seen.pod(c.Pod)
+		p, hasPod := seen.Pod(c.Pod)
 		inUse := hasPod || want.Ordinal(c.Pod) < pods
 
 		switch {
 		case !inUse || p.Report != nil || c.Terminating || c.Empty: // not silent, or has no data that could return
-		case seen.VolumeNodes.Stranded[c.Pod].Problem == NodeOutOfService:
+		case seen.VolumeNodes.Stranded[c.Pod].Problem == model.NodeOutOfService:
 			lost = append(lost, c.Pod)
 		default:
 			returning = append(returning, c.Pod)

@@ -9,6 +9,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // These tests cover the recovery from quorum loss (see recovery.go), which turns the volume of one member, the
@@ -38,8 +39,8 @@ func newRecoveryCase() *recoveryCase {
 			},
 		},
 		seen: Observation{
-			Persisted:    PersistedState{ClusterID: "old", Initialized: true},
-			StatefulSet:  &StatefulSet{Replicas: 5, Revision: "r"},
+			Persisted:    model.PersistedState{ClusterID: "old", Initialized: true},
+			StatefulSet:  &model.StatefulSet{Replicas: 5, Revision: "r"},
 			MinAvailable: new(int32(3)),
 		},
 		now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC),
@@ -53,8 +54,8 @@ func newRecoveryCase() *recoveryCase {
 		c.seen.Claims = append(c.seen.Claims, Claim{Name: "data-" + name, Pod: name})
 	}
 
-	lost := UnusableNode{Problem: NodeOutOfService, Name: "off"}
-	c.seen.VolumeNodes.Stranded = map[string]UnusableNode{"db-2": lost, "db-3": lost, "db-4": lost}
+	lost := model.UnusableNode{Problem: model.NodeOutOfService, Name: "off"}
+	c.seen.VolumeNodes.Stranded = map[string]model.UnusableNode{"db-2": lost, "db-3": lost, "db-4": lost}
 
 	for n := range 2 {
 		c.seen.Pods[n].Report = &admin.Status{
@@ -73,7 +74,8 @@ func newRecoveryCase() *recoveryCase {
 }
 
 func (c *recoveryCase) report(n int) *admin.Status { return c.seen.Pods[n].Report }
-func (c *recoveryCase) next() Step                 { return Next(c.want, c.seen, c.now) }
+
+func (c *recoveryCase) next() Step { return Next(c.want, c.seen, c.now) }
 
 // makeRespond makes member n respond, with the same log as db-0.
 func (c *recoveryCase) makeRespond(n int) {
@@ -91,7 +93,7 @@ func (c *recoveryCase) setArchiveEnd(end *admin.ArchiveEnd) {
 // requirePhase checks that the next step enters the given phase, and applies that step to the status.
 func (c *recoveryCase) requirePhase(t *testing.T, phase api.Phase) *api.RecoveryStatus {
 	t.Helper()
-	p, _ := c.next().Action.(PatchStatus)
+	p, _ := c.next().Action.(model.PatchStatus)
 	if p.Recovery == nil || p.Recovery.Phase != phase {
 		t.Fatalf("step = %s, want it to enter the phase %s", c.next(), phase)
 	}
@@ -115,7 +117,7 @@ func recoveryIn(t *testing.T, phase api.Phase) *recoveryCase {
 		return c
 	}
 
-	c.stopPods(&Job{Key: "new", Succeeded: true})
+	c.stopPods(&model.Job{Key: "new", Succeeded: true})
 	c.requirePhase(t, api.PhaseStarting)
 	c.seen.Persisted.ClusterID = "new"
 	c.seen.Persisted.AbandonedClusters = []string{"old"}
@@ -125,7 +127,7 @@ func recoveryIn(t *testing.T, phase api.Phase) *recoveryCase {
 
 // stopPods removes all Pods and sets the observed Job to j. If j is the recovery's own Job, the status enters the phase
 // Running, as it would in a reconcile.
-func (c *recoveryCase) stopPods(j *Job) {
+func (c *recoveryCase) stopPods(j *model.Job) {
 	c.seen.StatefulSet.Replicas = 0
 	c.seen.Pods = nil
 	c.seen.Job = j
@@ -214,7 +216,7 @@ func TestRecoveryRefusals(t *testing.T) {
 			c := recoveryIn(t, api.PhasePlanned)
 			r.change(c)
 			s := c.next()
-			if p, _ := s.Action.(PatchStatus); p.Recovery == nil || p.Recovery.Phase != "" {
+			if p, _ := s.Action.(model.PatchStatus); p.Recovery == nil || p.Recovery.Phase != "" {
 				t.Errorf("step = %s, want it to drop the confirmed plan", s)
 			}
 
@@ -295,7 +297,7 @@ func TestRecoveryHashCoversRelevantChanges(t *testing.T) {
 // older.
 func TestRecoveryReportsLostEntries(t *testing.T) {
 	c := newRecoveryCase()
-	c.seen.LastReports = map[string]LastReport{
+	c.seen.LastReports = map[string]model.LastReport{
 		"db-2": {&admin.Status{LastTerm: 4, Last: 15}, c.now},
 		"db-3": {&admin.Status{LastTerm: 3, Last: 99}, c.now},
 	}
@@ -345,13 +347,13 @@ func TestRecoverySteps(t *testing.T) {
 		{stopping, "a quorum answers", dropped, func(c *recoveryCase) { c.report(0).Quorate = true }},
 		{stopping, "a quorum answers beside a foreign Job", dropped, func(c *recoveryCase) {
 			c.report(0).Quorate = true
-			c.seen.Job = &Job{Foreign: true}
+			c.seen.Job = &model.Job{Foreign: true}
 		}},
 		{stopping, "withdrawn", dropped, withdraw},
 		{stopping, "a node is not ready", dropped, func(c *recoveryCase) { c.seen.Pods[0].NodeNotReady = true }},
 		{stopping, "a newer log returns", dropped, func(c *recoveryCase) { c.report(0).Last = 12 }},
 		{stopping, "withdrawn beside a foreign Job", dropped, func(c *recoveryCase) {
-			c.stopPods(&Job{Foreign: true})
+			c.stopPods(&model.Job{Foreign: true})
 			withdraw(c)
 		}},
 		{
@@ -371,47 +373,50 @@ func TestRecoverySteps(t *testing.T) {
 		}},
 		{stopping, "all Pods are gone", "RunJob", func(c *recoveryCase) { c.stopPods(nil) }},
 		{stopping, "no StatefulSet", "ApplyObjects replicas=0", func(c *recoveryCase) {
-			c.stopPods(&Job{Key: "new"})
-			c.seen.StatefulSet, c.seen.Outdated = nil, []OutdatedObject{{Kind: "StatefulSet"}}
+			c.stopPods(&model.Job{Key: "new"})
+			c.seen.StatefulSet, c.seen.Outdated = nil, []model.OutdatedObject{{Kind: "StatefulSet"}}
 		}},
-		{stopping, "a foreign Job", "Wait", func(c *recoveryCase) { c.stopPods(&Job{Key: "new", Foreign: true}) }},
+		{
+			stopping, "a foreign Job", "Wait",
+			func(c *recoveryCase) { c.stopPods(&model.Job{Key: "new", Foreign: true}) },
+		},
 		{
 			stopping,
 			"the Job of another recovery",
 			"DeleteJob",
-			func(c *recoveryCase) { c.stopPods(&Job{Key: "other", Succeeded: true}) },
+			func(c *recoveryCase) { c.stopPods(&model.Job{Key: "other", Succeeded: true}) },
 		},
 		// Once the Job exists, the volume may be half converted, so withdrawing the request no longer has any effect.
 		{stopping, "withdrawn while the Job runs", "Wait", func(c *recoveryCase) {
-			c.stopPods(&Job{Key: "new"})
+			c.stopPods(&model.Job{Key: "new"})
 			withdraw(c)
 		}},
 		{stopping, "withdrawn after success", "PatchStatus recovery=Starting", func(c *recoveryCase) {
-			c.stopPods(&Job{Key: "new", Succeeded: true})
+			c.stopPods(&model.Job{Key: "new", Succeeded: true})
 			withdraw(c)
 		}},
 		{stopping, "scaled up after success", "ScaleStatefulSet replicas=0", func(c *recoveryCase) {
-			c.seen.Job = &Job{Key: "new", Succeeded: true}
+			c.seen.Job = &model.Job{Key: "new", Succeeded: true}
 			c.report(1).ClusterID = "new"
 			c.seen.Persisted.Recovery.Phase = api.PhaseRunning
 		}},
-		{stopping, "failed", "None", func(c *recoveryCase) { c.stopPods(&Job{Key: "new", Failed: true}) }},
+		{stopping, "failed", "None", func(c *recoveryCase) { c.stopPods(&model.Job{Key: "new", Failed: true}) }},
 		{stopping, "withdrawn after a failure", "None", func(c *recoveryCase) {
-			c.stopPods(&Job{Key: "new", Failed: true})
+			c.stopPods(&model.Job{Key: "new", Failed: true})
 			withdraw(c)
 		}},
 		{stopping, "withdrawn, and the failed Job deleted", "RunJob", func(c *recoveryCase) {
-			c.stopPods(&Job{Key: "new"})
+			c.stopPods(&model.Job{Key: "new"})
 			c.seen.Job = nil
 			withdraw(c)
 		}},
 		{stopping, "the survivor given up after a failure", "DeleteJob", func(c *recoveryCase) {
-			c.stopPods(&Job{Key: "new", Failed: true})
+			c.stopPods(&model.Job{Key: "new", Failed: true})
 			c.seen.Claims[1].Terminating = true
 		}},
 		{stopping, "the Job has appeared", "PatchStatus recovery=Running", func(c *recoveryCase) {
 			c.stopPods(nil)
-			c.seen.Job = &Job{Key: "new"}
+			c.seen.Job = &model.Job{Key: "new"}
 		}},
 
 		// The Pods start only after the Job is gone, and their template lists the old cluster as abandoned.
@@ -469,9 +474,9 @@ func TestAbandonedClustersOutliveTheStatus(t *testing.T) {
 		},
 	} {
 		c := newRecoveryCase()
-		c.seen.Persisted, c.seen.Outdated = PersistedState{}, []OutdatedObject{{Kind: "StatefulSet"}}
+		c.seen.Persisted, c.seen.Outdated = model.PersistedState{}, []model.OutdatedObject{{Kind: "StatefulSet"}}
 		keep(&c.seen)
-		if p, _ := c.next().Action.(PatchStatus); len(p.AbandonedClusters) != 1 {
+		if p, _ := c.next().Action.(model.PatchStatus); len(p.AbandonedClusters) != 1 {
 			t.Errorf("%s: step = %s, want it to restore one abandoned cluster ID", name, c.next())
 		}
 	}
@@ -484,12 +489,12 @@ func TestRecoveryRunsTheProvenImage(t *testing.T) {
 	c.want.Image = "bad"
 	c.seen.Persisted.Image = "proven"
 
-	patch, _ := c.next().Action.(PatchStatus)
+	patch, _ := c.next().Action.(model.PatchStatus)
 	c.requirePhase(t, api.PhaseStopping)
 	c.seen.Persisted.DeferredImage = patch.DeferredImage
 	c.stopPods(nil)
 
-	if job, _ := c.next().Action.(RunJob); job.Image != "proven" {
+	if job, _ := c.next().Action.(model.RunJob); job.Image != "proven" {
 		t.Errorf("step = %s with image %q, want RunJob with image \"proven\"", c.next(), job.Image)
 	}
 }

@@ -4,32 +4,18 @@ import (
 	"fmt"
 
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
-// Recreation identifies the objects that a step deletes, or starts to delete, in the expectation that they are
-// recreated. The zero value identifies no objects.
-//
-// Before performing such a step, the caller of Next asks the API server with a dry run whether it would accept the new
-// objects. If not, the caller adds the error to Observation.Refused and plans again. The step is then withheld, and the
-// later rules are tried instead. For example, a rejected rollout does not keep a learner from being promoted.
-type Recreation struct {
-	// Member is the name of the member to which the Pod and the claim belong.
-	Member string
-	// Pod, Claim and StatefulSet select the objects. If StatefulSet is set, Claim refers to a claim created from the
-	// new StatefulSet's template.
-	Pod, Claim, StatefulSet bool
-}
-
-// newPod returns the Recreation of the member's Pod.
-func newPod(member string) Recreation { return Recreation{Member: member, Pod: true} }
-
 // newMember returns the Recreation of the member's Pod and claim.
-func newMember(member string) Recreation { return Recreation{Member: member, Pod: true, Claim: true} }
+func newMember(member string) model.Recreation {
+	return model.Recreation{Member: member, Pod: true, Claim: true}
+}
 
 // withholding skips the steps whose Recreation the API server has rejected, and remembers the first skipped step.
 // refused maps each rejected Recreation to the reason.
 type withholding struct {
-	refused map[Recreation]string
+	refused map[model.Recreation]string
 	first   *Step
 }
 
@@ -66,7 +52,7 @@ func (w *withholding) explain(s Step) Step {
 		return s
 	}
 	return Step{
-		Action:    Wait{Member: r.Member},
+		Action:    model.Wait{Member: r.Member},
 		Reason:    api.ReasonRequestRefused,
 		Operation: w.first.Operation,
 		Message:   message,

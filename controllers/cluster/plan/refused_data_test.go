@@ -18,7 +18,7 @@ func TestRefusedDataExplainsQuorumLoss(t *testing.T) {
 		p.DataRefused = "format 2"
 
 		step := awaitQuorum(c.want, c.seen)
-		step.add(checkRefusedData(&situation{want: c.want, seen: c.seen, step: step}))
+		addFinding(&step, checkRefusedData(&situation{want: c.want, seen: c.seen, step: step}))
 		if step.Reason != want {
 			t.Errorf("%s refuses its data: Reason = %s, want %s", refusing, step.Reason, want)
 		}

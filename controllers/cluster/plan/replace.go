@@ -6,6 +6,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // A member that has not reported its data as lost is replaced for one of three causes: the user requests it, its node
@@ -41,8 +42,8 @@ func replaceAfterNodeLoss(want Spec, seen Observation, leader Pod, m *Membership
 	}
 
 	for _, e := range m.Members {
-		p, _ := seen.pod(e.Name)
-		if !want.nodeLossExpired(p) || progress(leader, e.ID).Active {
+		p, _ := seen.Pod(e.Name)
+		if !nodeLossExpired(want, p) || model.Progress(leader, e.ID).Active {
 			continue
 		}
 		if s, ok := beginReplacement(want, seen, leader, e, causeNodeLoss); ok {
@@ -55,13 +56,13 @@ func replaceAfterNodeLoss(want Spec, seen Observation, leader Pod, m *Membership
 // beginReplacement returns the step that removes the desired member e from the membership, or false if that is not safe
 // now (see canReplace). If e is the leader, the step transfers leadership first.
 func beginReplacement(want Spec, seen Observation, leader Pod, e admin.Member, cause string) (Step, bool) {
-	if !seen.Persisted.Initialized || !want.isDesired(e.Name) || !canReplace(seen, leader, e) {
+	if !seen.Persisted.Initialized || !want.IsDesired(e.Name) || !canReplace(seen, leader, e) {
 		return Step{}, false
 	}
 
-	m := leader.membership()
+	m := leader.Membership()
 	s := Step{
-		Action:    ChangeMembership{Leader: leader, Index: m.Index, Remove: []string{e.ID}},
+		Action:    model.ChangeMembership{Leader: leader, Index: m.Index, Remove: []string{e.ID}},
 		Reason:    api.ReasonReplacingMember,
 		Operation: api.OperationReplaceMember,
 		Event:     api.EventMemberRemoved,
@@ -69,7 +70,7 @@ func beginReplacement(want Spec, seen Observation, leader Pod, e admin.Member, c
 		Recreates: newMember(e.Name),
 	}
 	if e.ID == leader.Report.MemberID {
-		return transferLeadership(seen, leader, without(m.Voters(), []string{e.ID}), s), true
+		return transferLeadership(seen, leader, model.Without(m.Voters(), []string{e.ID}), s), true
 	}
 
 	return s, true
@@ -78,13 +79,13 @@ func beginReplacement(want Spec, seen Observation, leader Pod, e admin.Member, c
 // canReplace reports whether the cluster can do without member e. That is the case if e is not a voter, or if there are
 // at least two other voters and all of them are healthy. healthObstacle describes the exception for unhealthy voters.
 func canReplace(seen Observation, leader Pod, e admin.Member) bool {
-	if !isVoter(e) {
+	if !model.IsVoter(e) {
 		return true
 	}
-	rest := without(leader.membership().Voters(), []string{e.ID})
-	deleted := seen.membersBeingDeleted()
-	missing := func(id string) bool { return !keepsUp(leader, id) || slices.Contains(deleted, id) }
-	return len(rest) > 1 && !slices.ContainsFunc(rest, missing) && seen.healthObstacle(leader, e.ID) == ""
+	rest := model.Without(leader.Membership().Voters(), []string{e.ID})
+	deleted := seen.MembersBeingDeleted()
+	missing := func(id string) bool { return !model.KeepsUp(leader, id) || slices.Contains(deleted, id) }
+	return len(rest) > 1 && !slices.ContainsFunc(rest, missing) && healthObstacle(seen, leader, e.ID) == ""
 }
 
 // deleteReplacedMember is the rule that deletes the claim and then the Pod of a member that is being replaced, after
@@ -95,8 +96,8 @@ func deleteReplacedMember(want Spec, seen Observation, leader Pod, _ *Membership
 	}
 
 	for _, c := range seen.Claims {
-		p, exists := seen.pod(c.Pod)
-		if !exists || !want.isDesired(c.Pod) {
+		p, exists := seen.Pod(c.Pod)
+		if !exists || !want.IsDesired(c.Pod) {
 			continue
 		}
 		cause := replacementCause(want, seen, leader, p, c)
@@ -118,9 +119,9 @@ func deleteReplacedMember(want Spec, seen Observation, leader Pod, _ *Membership
 // recreationOfVolume returns the objects of p that the step deletes and expects to be created again. The step is
 // withheld if a dry run shows that Kubernetes would reject them. Once the claim is being deleted, the result is empty,
 // because withholding the step could no longer save the volume.
-func recreationOfVolume(seen Observation, p Pod) Recreation {
-	if c, _ := seen.claim(p.Name); c.Terminating {
-		return Recreation{}
+func recreationOfVolume(seen Observation, p Pod) model.Recreation {
+	if c, _ := seen.Claim(p.Name); c.Terminating {
+		return model.Recreation{}
 	}
 	return newMember(p.Name)
 }
@@ -128,7 +129,7 @@ func recreationOfVolume(seen Observation, p Pod) Recreation {
 // replacementCause returns the reason why Pod p needs a new volume. It returns "" if the Pod needs none, or if the
 // volume may still belong to a member or to another program.
 func replacementCause(want Spec, seen Observation, leader Pod, p Pod, c Claim) string {
-	m := leader.membership()
+	m := leader.Membership()
 	mayBeMember := slices.ContainsFunc(m.Members, func(e admin.Member) bool { return e.Name == p.Name })
 	switch {
 	case mayBeMember, c.Foreign:
@@ -138,10 +139,10 @@ func replacementCause(want Spec, seen Observation, leader Pod, p Pod, c Claim) s
 	case !hasTwoCopies(leader):
 		// The two causes below are not the user's explicit request, so they need a second copy of the data.
 		return ""
-	case want.nodeLossExpired(p) && (c.Terminating || c.MemberID != "" || c.CreatedEmpty):
+	case nodeLossExpired(want, p) && (c.Terminating || c.MemberID != "" || c.CreatedEmpty):
 		// The claim is already being deleted, or is known to hold nothing but this cluster's data.
 		return causeNodeLoss
-	case seen.discardsClassOf(want, c) && seen.hasNoOtherData(p, c):
+	case discardsClassOf(seen, want, c) && hasNoOtherData(seen, p, c):
 		return causeClass
 	}
 	return ""
@@ -150,16 +151,16 @@ func replacementCause(want Spec, seen Observation, leader Pod, p Pod, c Claim) s
 // hasTwoCopies reports whether at least two voters keep up with the leader, counting the leader itself. With fewer, for
 // example after a recovery, a former member's volume may still be needed.
 func hasTwoCopies(leader Pod) bool {
-	return countKeepingUp(leader, leader.membership().Voters(), nil) >= 2
+	return model.CountKeepingUp(leader, leader.Membership().Voters(), nil) >= 2
 }
 
 // hasNoOtherData reports whether the volume of p is known to be empty or to hold this cluster's data. Only the user may
 // delete a copied volume, or another cluster's data.
-func (o Observation) hasNoOtherData(p Pod, c Claim) bool {
+func hasNoOtherData(seen Observation, p Pod, c Claim) bool {
 	if p.Report == nil {
 		return c.CreatedEmpty
 	}
-	return p.Report.State == admin.StateUnjoined || p.Report.State == admin.StateRemoved || o.isMember(p)
+	return p.Report.State == admin.StateUnjoined || p.Report.State == admin.StateRemoved || seen.IsMember(p)
 }
 
 // deletePodsWithoutClaim is the rule that deletes unscheduled Pods that have lost their claim. An unscheduled Pod does
@@ -170,9 +171,9 @@ func deletePodsWithoutClaim(_ Spec, seen Observation) (Step, bool) {
 		if !p.Unscheduled || p.Terminating {
 			continue
 		}
-		if _, hasClaim := seen.claim(p.Name); !hasClaim {
+		if _, hasClaim := seen.Claim(p.Name); !hasClaim {
 			return Step{
-				Action:    DeletePod{Pod: p, StatefulSet: seen.StatefulSet},
+				Action:    model.DeletePod{Pod: p, StatefulSet: seen.StatefulSet},
 				Reason:    api.ReasonReplacingMember,
 				Operation: bootstrapOr(seen, api.OperationReplaceMember),
 				Message:   fmt.Sprintf("Pod %s has no volume claim: deleting it, so that both are created", p.Name),
@@ -186,10 +187,16 @@ func deletePodsWithoutClaim(_ Spec, seen Observation) (Step, bool) {
 func pendingReplacement(want Spec, seen Observation, _ Pod, m *Membership) (Step, bool) {
 	e, isMember := m.Find(want.ReplaceMember)
 	return Step{
-		Action:    Wait{},
+		Action:    model.Wait{},
 		Reason:    api.ReasonReplacingMember,
 		Operation: api.OperationReplaceMember,
 		Message: fmt.Sprintf("the annotation raftsman.dev/replace-member requests the replacement of %s, "+
 			"which needs at least two other voters, all of them healthy", e.Name),
 	}, isMember && seen.Persisted.Initialized
+}
+
+// nodeLossExpired reports whether the member in p does not respond, and the operator has waited for its node as long as
+// the spec allows.
+func nodeLossExpired(want Spec, p Pod) bool {
+	return want.ReplaceAfterNodeLoss > 0 && p.AwaitedFor >= want.ReplaceAfterNodeLoss && p.Report == nil
 }

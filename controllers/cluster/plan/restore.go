@@ -10,6 +10,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // This file has the rules that create a new cluster from a backup. status.restore.phase records the progress:
@@ -27,17 +28,6 @@ import (
 // the observed state, and seen.Persisted is the stored status. A parameter s is a partly filled Step with the caller's
 // reason and message, which the function completes. A cluster is "initialized" once it has had all its voters, or has
 // served clients.
-
-// Restore describes the backup to restore (see api.RaftCluster.InitialRestore).
-type Restore struct {
-	// Spec always includes the backup location, even if the RaftCluster refers only to a RaftBackup. If the restore
-	// cannot be resolved, Problem explains why.
-	Spec    api.RestoreSpec
-	Problem string
-	// Digest is a hash of all RaftCluster fields whose change could make a failed restore succeed. A new digest leads
-	// to a new Job.
-	Digest string
-}
 
 // restoreGoesFirst reports whether the restore Job must run before any member's Pod is created.
 //
@@ -61,7 +51,7 @@ func restoreBeforePods(want Spec, seen Observation) (Step, bool) {
 	}
 
 	s := Step{
-		Action:    PatchStatus{NewCluster: true, Restore: &api.RestoreStatus{Phase: api.PhaseRunning}},
+		Action:    model.PatchStatus{NewCluster: true, Restore: &api.RestoreStatus{Phase: api.PhaseRunning}},
 		Reason:    api.ReasonRestoring,
 		Operation: api.OperationRestore,
 		Message:   "no member has a volume yet: restoring a backup",
@@ -81,7 +71,7 @@ func beginRestore(want Spec) Step {
 		Operation: api.OperationRestore,
 		Message:   "all members have empty volumes: restoring a backup",
 	}
-	s.Action = PatchStatus{Restore: &api.RestoreStatus{Phase: api.PhaseRunning}}
+	s.Action = model.PatchStatus{Restore: &api.RestoreStatus{Phase: api.PhaseRunning}}
 	if want.Restore.Problem != "" {
 		return failedRestore(s, want.Restore.Problem)
 	}
@@ -90,7 +80,7 @@ func beginRestore(want Spec) Step {
 
 // failedRestore turns s into a step that changes nothing, and asks the user to resolve problem.
 func failedRestore(s Step, problem string) Step {
-	s.Action = None{}
+	s.Action = model.None{}
 	s.Reason = api.ReasonRestoreFailed
 	s.Stalled = api.ReasonRestoreFailed
 	s.Message = "nothing was restored: " + problem
@@ -110,13 +100,13 @@ func continueRestore(want Spec, seen Observation) (Step, bool) {
 	if status.Phase.AwaitsJob() {
 		return runRestore(want, seen, s), true
 	}
-	if !seen.startedAfterJob(want.Replicas) {
+	if !startedAfterJob(seen, want.Replicas) {
 		return startAfterJob(seen, s, want.Replicas), true
 	}
 
 	done := *status
 	done.Phase = api.PhaseComplete
-	s.Action, s.Event = PatchStatus{Restore: &done}, api.EventRestored
+	s.Action, s.Event = model.PatchStatus{Restore: &done}, api.EventRestored
 	s.Message = restoredMessage(done)
 	return s, true
 }
@@ -155,7 +145,7 @@ func restoredMessage(r api.RestoreStatus) string {
 // runRestore returns the next step in the phases Running and Failed. Once the Job has succeeded, that step records the
 // Job's result and enters the phase Starting.
 func runRestore(want Spec, seen Observation, s Step) Step {
-	if isStandby(want, seen) {
+	if model.IsStandby(want, seen) {
 		return cancelRestoreOfStandby(seen, s)
 	}
 	if want.Restore == nil { // the API server rejects removing the field, so this should not happen
@@ -165,25 +155,25 @@ func runRestore(want Spec, seen Observation, s Step) Step {
 		return failedRestore(s, want.Restore.Problem)
 	}
 
-	claim, _ := seen.claim(want.Pod(0))
-	run := RunJob{
+	claim, _ := seen.Claim(want.Pod(0))
+	run := model.RunJob{
 		Member:  want.Pod(0),
 		Image:   seen.Image(want),
 		Key:     restoreJobKey(want, claim, seen.Persisted.ClusterID+"-"+want.Restore.Digest),
 		Restore: &want.Restore.Spec,
 	}
-	if !seen.restoreJobSucceeded(run) {
+	if !restoreJobSucceeded(seen, run) {
 		return advanceRestoreJob(want, seen, s, run)
 	}
 
-	s.Action = PatchStatus{Restore: restoredStatus(seen.Job.Result)}
+	s.Action = model.PatchStatus{Restore: restoredStatus(seen.Job.Result)}
 	return s
 }
 
 // restoreJobSucceeded reports whether the Job that run describes has succeeded, and the restored claim still exists.
-func (o Observation) restoreJobSucceeded(run RunJob) bool {
-	_, hasClaim := o.claim(run.Member)
-	return hasClaim && o.outcomeOf(run) == jobSucceeded
+func restoreJobSucceeded(seen Observation, run model.RunJob) bool {
+	_, hasClaim := seen.Claim(run.Member)
+	return hasClaim && outcomeOf(seen, run) == jobSucceeded
 }
 
 // advanceRestoreJob returns the next step for a restore Job that has not succeeded yet. run describes the Job that is
@@ -196,21 +186,21 @@ func (o Observation) restoreJobSucceeded(run RunJob) bool {
 //	the Job could not reach the backups          delete the Job, so that a new Job tries again
 //	the Job has found another writer             the same
 //	the Job has failed for another reason        ask the user
-func advanceRestoreJob(want Spec, seen Observation, s Step, run RunJob) Step {
+func advanceRestoreJob(want Spec, seen Observation, s Step, run model.RunJob) Step {
 	j := seen.Job
-	claim, hasClaim := seen.claim(run.Member)
+	claim, hasClaim := seen.Claim(run.Member)
 	growsAutomatically := !want.MaxStorage.IsZero()
 
 	// Prepare the volume only after the Pods are gone. Until then, advanceJob below stops them.
-	if seen.allPodsStopped() {
+	if allPodsStopped(seen) {
 		if !hasClaim {
-			s.Action = CreateClaim{Member: run.Member, Size: seen.restoredSize(want), ForJob: true}
+			s.Action = model.CreateClaim{Member: run.Member, Size: restoredSize(seen, want), ForJob: true}
 			s.Message = fmt.Sprintf("%s: creating the volume claim of %s", s.Message, run.Member)
 			return s
 		}
-		if growsAutomatically && j == nil && claim.awaitsExpansion() {
-			return s.withWait("%s: waiting for the expansion of volume %s to %s%s",
-				s.Message, claim.Name, &claim.Size, withReason(claim.Expansion.Error))
+		if growsAutomatically && j == nil && awaitsExpansion(claim) {
+			return s.WithWait("%s: waiting for the expansion of volume %s to %s%s",
+				s.Message, claim.Name, &claim.Size, model.WithReason(claim.Expansion.Error))
 		}
 	}
 
@@ -218,10 +208,10 @@ func advanceRestoreJob(want Spec, seen Observation, s Step, run RunJob) Step {
 	if backupsUnreachable {
 		s.Reason, s.Message = api.ReasonBackupsUnreachable, "waiting for the backups"
 	}
-	if seen.targetInUse(run) {
+	if targetInUse(seen, run) {
 		s.Reason, s.Message = api.ReasonBackupTargetInUse, targetInUseMessage
 	}
-	if seen.outcomeOf(run) == jobUnfinished {
+	if outcomeOf(seen, run) == jobUnfinished {
 		return advanceJob(want, seen, s, run)
 	}
 
@@ -230,7 +220,7 @@ func advanceRestoreJob(want Spec, seen Observation, s Step, run RunJob) Step {
 		s.Message += ": " + j.Problem
 		return deleteJob(j, s)
 	}
-	if c, rejected := seen.rejectedExpansion(want); rejected && j.FullVolumeBytes > 0 {
+	if c, rejected := rejectedExpansion(seen, want); rejected && j.FullVolumeBytes > 0 {
 		return failedRestore(s, fmt.Sprintf("%s; %s cannot be expanded (%s): "+
 			"delete the RaftCluster and its volume claims, and apply it with a larger storage.size",
 			j.Problem, c.Name, c.Refusal))
@@ -247,8 +237,8 @@ const targetInUseMessage = "another cluster owned this cluster's backup director
 
 // targetInUse reports whether the last attempt of the restore that run describes has found another writer. An attempt
 // may take a minute to find the writer, so the stored status bridges the time in which a new Job has no result yet.
-func (o Observation) targetInUse(run RunJob) bool {
-	j, status := o.Job, o.Persisted.Restore
+func targetInUse(seen Observation, run model.RunJob) bool {
+	j, status := seen.Job, seen.Persisted.Restore
 	switch {
 	case j != nil && (j.Key != run.Key || j.Succeeded):
 		return false
@@ -270,15 +260,15 @@ func restoreJobKey(want Spec, claim Claim, task string) string {
 
 // restoredSize returns the size of a new volume for a restore. In an initialized cluster, the volumes may have grown
 // beyond the size in the spec.
-func (o Observation) restoredSize(want Spec) resource.Quantity {
-	if !o.Persisted.Initialized {
+func restoredSize(seen Observation, want Spec) resource.Quantity {
+	if !seen.Persisted.Initialized {
 		return want.Storage
 	}
-	return larger(want.Storage, o.StatefulSet.Storage)
+	return model.Larger(want.Storage, seen.StatefulSet.Storage)
 }
 
 // awaitsExpansion reports whether a Pod that started now would get a smaller volume than the claim requests.
-func (c Claim) awaitsExpansion() bool {
+func awaitsExpansion(c Claim) bool {
 	return c.Bound && c.Capacity.Cmp(c.Size) < 0 && !c.FileSystemResizePending
 }
 
@@ -300,67 +290,7 @@ func restoredStatus(r admin.JobResult) *api.RestoreStatus {
 		status.SignaturesVerified = &r.SignaturesVerified
 	}
 	if !r.Time.IsZero() {
-		status.Time = new(statusTime(r.Time))
+		status.Time = new(model.StatusTime(r.Time))
 	}
 	return status
-}
-
-// jobPhase returns the phase to show for a restore or a recovery. failed means that the step waits for the user to
-// resolve a failure. jobPhase only switches between Running and Failed, the two phases for which AwaitsJob is true:
-//
-//	before              the step                          result
-//	Running or Failed   waits for the user                Failed
-//	Running or Failed   continues the operation           Running
-//	Running or Failed   is unrelated, such as a pause     unchanged
-//	any other phase     any                               unchanged
-func jobPhase(before api.Phase, step Step, failed bool) api.Phase {
-	if !before.AwaitsJob() {
-		return before
-	}
-	if failed {
-		return api.PhaseFailed
-	}
-
-	if api.ClassOf(step.Reason) == api.ClassRebuilding || step.Reason == api.ReasonPodBlocked {
-		return api.PhaseRunning
-	}
-	return before
-}
-
-// describeRecovery updates the phase in status, which may be nil, to show whether the recovery Job has failed.
-func describeRecovery(status *api.RecoveryStatus, step Step) {
-	if status != nil {
-		failed := step.Operation == api.OperationRecover && step.Stalled == api.ReasonQuorumLost
-		status.Phase = jobPhase(status.Phase, step, failed)
-	}
-}
-
-// describeRestore updates the phase, the Job error and the message in status, which may be nil.
-func describeRestore(want Spec, status *api.RestoreStatus, job *Job, step Step) {
-	if status == nil {
-		return
-	}
-
-	failed := step.Reason == api.ReasonRestoreFailed
-	status.Phase = jobPhase(status.Phase, step, failed)
-	status.TargetInUse = step.Reason == api.ReasonBackupTargetInUse
-	status.JobError = ""
-	if status.Phase == api.PhaseFailed && job != nil {
-		status.JobError = job.Problem
-	}
-
-	// The message is shown only if something is wrong: the restore has failed, its Job is retrying after an error, or
-	// it is blocked. In the phase Failed, an unrelated step keeps the previous message.
-	retries := step.Reason == api.ReasonRestoring && job != nil && job.Problem != "" && !job.Succeeded
-	blocked := step.Reason == api.ReasonPodBlocked || step.Reason == api.ReasonBackupsUnreachable
-	delayed := retries || blocked || status.TargetInUse
-	switch {
-	case status.Phase == api.PhaseSkipped:
-		status.Message = fmt.Sprintf("nothing was restored, because the volumes already hold a cluster: "+
-			"to replace its data, run kubectl raft restore -n %s %s --to-time TIME", want.Namespace, want.Name)
-	case failed, status.InProgress() && delayed:
-		status.Message = step.Message
-	case status.Phase != api.PhaseFailed:
-		status.Message = ""
-	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // These tests cover the creation of a cluster from a backup, which a Job restores onto the first member's volume (see
@@ -21,32 +22,35 @@ import (
 func TestRestoreJobs(t *testing.T) {
 	for _, r := range []struct {
 		name, want string
-		job        *Job
+		job        *model.Job
 	}{
 		{"none", "RunJob", nil},
-		{"running", "Wait", &Job{Key: "c-new"}},
-		{"blocked", "Wait operation=Restore (PodBlocked", &Job{Key: "c-new", Blocked: "exceeded quota"}},
-		{"failed", "None", &Job{Key: "c-new", Failed: true}},
-		{"unreachable", "Wait operation=Restore (BackupsUnreachable", &Job{Key: "c-new", Unreachable: true}},
-		{"failed while unreachable", "DeleteJob", &Job{Key: "c-new", Unreachable: true, Failed: true}},
-		{"reachable again", "PatchStatus restore=Starting", &Job{Key: "c-new", Unreachable: true, Succeeded: true}},
-		{"succeeded", "PatchStatus restore=Starting", &Job{Key: "c-new", Succeeded: true}},
-		{"running for another spec", "DeleteJob", &Job{Key: "c-old"}},
-		{"failed for another spec", "DeleteJob", &Job{Key: "c-old", Failed: true}},
-		{"succeeded for another spec", "DeleteJob", &Job{Key: "c-old", Succeeded: true}},
-		{"succeeded for another cluster", "DeleteJob", &Job{Key: "b-new", Succeeded: true}},
+		{"running", "Wait", &model.Job{Key: "c-new"}},
+		{"blocked", "Wait operation=Restore (PodBlocked", &model.Job{Key: "c-new", Blocked: "exceeded quota"}},
+		{"failed", "None", &model.Job{Key: "c-new", Failed: true}},
+		{"unreachable", "Wait operation=Restore (BackupsUnreachable", &model.Job{Key: "c-new", Unreachable: true}},
+		{"failed while unreachable", "DeleteJob", &model.Job{Key: "c-new", Unreachable: true, Failed: true}},
+		{
+			"reachable again", "PatchStatus restore=Starting",
+			&model.Job{Key: "c-new", Unreachable: true, Succeeded: true},
+		},
+		{"succeeded", "PatchStatus restore=Starting", &model.Job{Key: "c-new", Succeeded: true}},
+		{"running for another spec", "DeleteJob", &model.Job{Key: "c-old"}},
+		{"failed for another spec", "DeleteJob", &model.Job{Key: "c-old", Failed: true}},
+		{"succeeded for another spec", "DeleteJob", &model.Job{Key: "c-old", Succeeded: true}},
+		{"succeeded for another cluster", "DeleteJob", &model.Job{Key: "b-new", Succeeded: true}},
 	} {
 		seen := Observation{
-			Persisted: PersistedState{
+			Persisted: model.PersistedState{
 				ClusterID:       "c",
 				BootstrapMember: "m",
 				Restore:         &api.RestoreStatus{Phase: api.PhaseRunning},
 			},
-			StatefulSet: &StatefulSet{Revision: "r"},
+			StatefulSet: &model.StatefulSet{Revision: "r"},
 			Claims:      []Claim{{Name: "data-db-0", Pod: "db-0"}},
 			Job:         r.job,
 		}
-		s := Next(Spec{Name: "db", Replicas: 3, Restore: &Restore{Digest: "new"}}, seen, time.Time{}).String()
+		s := Next(Spec{Name: "db", Replicas: 3, Restore: &model.Restore{Digest: "new"}}, seen, time.Time{}).String()
 		if !strings.HasPrefix(s, r.want) {
 			t.Errorf("%s: step = %q, want the prefix %q", r.name, s, r.want)
 		}
@@ -57,32 +61,36 @@ func TestRestoreJobs(t *testing.T) {
 // flap between two Jobs. Each row is one reconcile, which sees the status that the previous row has left.
 func TestRestoreWaitsForAnotherWriter(t *testing.T) {
 	const inUse, restoring = api.ReasonBackupTargetInUse, api.ReasonRestoring
-	found := Job{Key: "c-new", InUse: true, Problem: "a new object"}
+	found := model.Job{Key: "c-new", InUse: true, Problem: "a new object"}
 	failed := found
 	failed.Failed = true
 
 	status := &api.RestoreStatus{Phase: api.PhaseRunning}
 	for _, r := range []struct {
 		name         string
-		job          *Job
+		job          *model.Job
 		step, reason string
 	}{
-		{"the first attempt", &Job{Key: "c-new", Running: true}, "Wait", restoring},
+		{"the first attempt", &model.Job{Key: "c-new", Running: true}, "Wait", restoring},
 		{"it finds a writer", &found, "Wait", inUse},
 		{"the Job gives up", &failed, "DeleteJob", inUse},
-		{"its Pods are deleted first", &Job{Key: "c-new", Terminating: true, Problem: "backoff limit"}, "Wait", inUse},
+		{
+			"its Pods are deleted first",
+			&model.Job{Key: "c-new", Terminating: true, Problem: "backoff limit"},
+			"Wait", inUse,
+		},
 		{"between two Jobs", nil, "RunJob", inUse},
-		{"the next Job has no result", &Job{Key: "c-new", Running: true}, "Wait", inUse},
-		{"it fails for another reason", &Job{Key: "c-new", Problem: "no key"}, "Wait", restoring},
+		{"the next Job has no result", &model.Job{Key: "c-new", Running: true}, "Wait", inUse},
+		{"it fails for another reason", &model.Job{Key: "c-new", Problem: "no key"}, "Wait", restoring},
 		{"it finds a writer again", &found, "Wait", inUse},
-		{"the user changes the prefix", &Job{Key: "c-old", InUse: true, Problem: "new"}, "DeleteJob", restoring},
+		{"the user changes the prefix", &model.Job{Key: "c-old", InUse: true, Problem: "new"}, "DeleteJob", restoring},
 		{"the Job for the new prefix", nil, "RunJob", restoring},
-		{"the writer is gone", &Job{Key: "c-new", InUse: true, Succeeded: true}, "PatchStatus", restoring},
+		{"the writer is gone", &model.Job{Key: "c-new", InUse: true, Succeeded: true}, "PatchStatus", restoring},
 	} {
-		want := Spec{Name: "db", Replicas: 3, Restore: &Restore{Digest: "new"}}
+		want := Spec{Name: "db", Replicas: 3, Restore: &model.Restore{Digest: "new"}}
 		seen := Observation{
-			Persisted:   PersistedState{ClusterID: "c", BootstrapMember: "m", Restore: status},
-			StatefulSet: &StatefulSet{Revision: "r"},
+			Persisted:   model.PersistedState{ClusterID: "c", BootstrapMember: "m", Restore: status},
+			StatefulSet: &model.StatefulSet{Revision: "r"},
 			Claims:      []Claim{{Name: "data-db-0", Pod: "db-0"}},
 			Job:         r.job,
 		}
@@ -117,13 +125,13 @@ func TestEmptyStartReportsWarnings(t *testing.T) {
 func TestRestoreOnFullVolume(t *testing.T) {
 	small, large := resource.MustParse("1Gi"), resource.MustParse("2Gi")
 	// The Job has failed on the 1Gi volume. Its key has an empty digest, and ends in the size.
-	full := &Job{Key: "c--1Gi", Failed: true, FullVolumeBytes: small.Value()}
+	full := &model.Job{Key: "c--1Gi", Failed: true, FullVolumeBytes: small.Value()}
 
 	for _, r := range []struct {
 		name    string
 		maxSize resource.Quantity // storage.maxSize
 		claim   Claim             // Size is the requested size; the volume itself still has 1Gi in every case
-		job     *Job
+		job     *model.Job
 		want    string // a part of the step's String
 	}{
 		{
@@ -171,8 +179,8 @@ func TestRestoreOnFullVolume(t *testing.T) {
 		r.claim.Bound = true
 		r.claim.Capacity = small
 		seen := Observation{
-			Persisted:   PersistedState{ClusterID: "c", Restore: &api.RestoreStatus{Phase: api.PhaseRunning}},
-			StatefulSet: &StatefulSet{Revision: "r"},
+			Persisted:   model.PersistedState{ClusterID: "c", Restore: &api.RestoreStatus{Phase: api.PhaseRunning}},
+			StatefulSet: &model.StatefulSet{Revision: "r"},
 			Claims:      []Claim{r.claim},
 			Job:         r.job,
 		}
@@ -180,7 +188,7 @@ func TestRestoreOnFullVolume(t *testing.T) {
 		want := Spec{
 			Name:       "db",
 			Replicas:   1,
-			Restore:    &Restore{},
+			Restore:    &model.Restore{},
 			Storage:    small,
 			MaxStorage: r.maxSize,
 		}
@@ -193,21 +201,24 @@ func TestRestoreOnFullVolume(t *testing.T) {
 
 // The restore Job runs before the Pods only if its source may be a volume and no member has a claim.
 func TestRestoreGoesFirst(t *testing.T) {
-	var volume, bucket Restore
+	var volume, bucket model.Restore
 	volume.Spec.From = &api.Location{Volume: &api.VolumeLocation{}}
 	bucket.Spec.From = &api.Location{S3: &api.S3Location{}}
 	for _, r := range []struct {
 		name    string
-		restore Restore
+		restore model.Restore
 		claims  []Claim
 		want    string
 	}{
 		{"a volume", volume, nil, "PatchStatus newCluster restore=Running"},
-		{"an unknown source", Restore{Problem: "no RaftBackup"}, nil, "None operation=Restore stalled=RestoreFailed"},
+		{
+			"an unknown source", model.Restore{Problem: "no RaftBackup"}, nil,
+			"None operation=Restore stalled=RestoreFailed",
+		},
 		{"a bucket", bucket, nil, "ScaleStatefulSet replicas=3"},
 		{"an existing claim", volume, []Claim{{Name: "data-db-2", Pod: "db-2"}}, "ScaleStatefulSet replicas=3"},
 	} {
-		seen := Observation{StatefulSet: &StatefulSet{Revision: "r"}, Claims: r.claims}
+		seen := Observation{StatefulSet: &model.StatefulSet{Revision: "r"}, Claims: r.claims}
 		s := Next(Spec{Name: "db", Replicas: 3, Restore: &r.restore}, seen, time.Time{}).String()
 		if !strings.HasPrefix(s, r.want) {
 			t.Errorf("%s: step = %q, want the prefix %q", r.name, s, r.want)
@@ -219,16 +230,17 @@ func TestRestoreGoesFirst(t *testing.T) {
 func TestBlockedRestoreStalls(t *testing.T) {
 	for blocked, want := range map[string]string{"": "", "Unschedulable": api.ReasonDeadlineExceeded} {
 		seen := Observation{
-			Persisted: PersistedState{
+			Persisted: model.PersistedState{
 				ClusterID: "c",
 				Operation: &api.Operation{Type: api.OperationRestore},
 				Restore:   &api.RestoreStatus{Phase: api.PhaseRunning},
 			},
-			StatefulSet: &StatefulSet{Revision: "r"},
+			StatefulSet: &model.StatefulSet{Revision: "r"},
 			Claims:      []Claim{{Name: "data-db-0", Pod: "db-0"}},
-			Job:         &Job{Key: "c-", Blocked: blocked},
+			Job:         &model.Job{Key: "c-", Blocked: blocked},
 		}
-		s := Next(Spec{Name: "db", Replicas: 3, Restore: &Restore{}}, seen, time.Time{}.Add(2*DefaultDeadline))
+		late := time.Time{}.Add(2 * model.DefaultDeadline)
+		s := Next(Spec{Name: "db", Replicas: 3, Restore: &model.Restore{}}, seen, late)
 		if s.Stalled != want {
 			t.Errorf("Blocked = %q: Stalled = %q, want %q", blocked, s.Stalled, want)
 		}
@@ -241,7 +253,7 @@ func TestPhaseFollowsTheJob(t *testing.T) {
 	// A recovery's Job has the new cluster ID as its key. With the ID "c-", the same Jobs serve both operations.
 	restore := &api.RestoreStatus{Phase: api.PhaseRunning}
 	recovery := &api.RecoveryStatus{Phase: api.PhaseRunning, Survivor: "db-0", NewClusterID: "c-"}
-	failed := &Job{Key: "c-", Failed: true}
+	failed := &model.Job{Key: "c-", Failed: true}
 
 	for _, operation := range []struct {
 		name   string
@@ -254,12 +266,12 @@ func TestPhaseFollowsTheJob(t *testing.T) {
 		status := operation.status
 		for _, r := range []struct {
 			name      string
-			job       *Job
+			job       *model.Job
 			paused    bool
 			wantStep  string
 			wantPhase api.Phase
 		}{
-			{name: "the Job runs", job: &Job{Key: "c-"}, wantStep: "Wait", wantPhase: api.PhaseRunning},
+			{name: "the Job runs", job: &model.Job{Key: "c-"}, wantStep: "Wait", wantPhase: api.PhaseRunning},
 			{name: "the Job fails", job: failed, wantStep: "None", wantPhase: api.PhaseFailed},
 			{name: "the failed Job remains", job: failed, wantStep: "None", wantPhase: api.PhaseFailed},
 			{
@@ -271,10 +283,10 @@ func TestPhaseFollowsTheJob(t *testing.T) {
 			},
 			{name: "the user deletes the Job", wantStep: "RunJob", wantPhase: api.PhaseRunning},
 		} {
-			want := Spec{Name: "db", Replicas: 3, Restore: &Restore{}, Paused: r.paused}
+			want := Spec{Name: "db", Replicas: 3, Restore: &model.Restore{}, Paused: r.paused}
 			seen := Observation{
-				Persisted:   PersistedState{ClusterID: "c", Restore: status.Restore, Recovery: status.Recovery},
-				StatefulSet: &StatefulSet{Revision: "r"},
+				Persisted:   model.PersistedState{ClusterID: "c", Restore: status.Restore, Recovery: status.Recovery},
+				StatefulSet: &model.StatefulSet{Revision: "r"},
 				Claims:      []Claim{{Name: "data-db-0", Pod: "db-0"}},
 				Job:         r.job,
 			}
@@ -294,7 +306,7 @@ func TestPhaseFollowsTheJob(t *testing.T) {
 // The message for an unfinished Job shows whether it is running, and whether an attempt has failed. Only a failure also
 // appears in status.restore.
 func TestUnfinishedRestoreJobIsDescribed(t *testing.T) {
-	for text, job := range map[string]*Job{
+	for text, job := range map[string]*model.Job{
 		"has no running Pod":   {},
 		"has no result yet":    {Running: true},
 		"is retrying: no key":  {Problem: "no key"},
@@ -303,8 +315,8 @@ func TestUnfinishedRestoreJobIsDescribed(t *testing.T) {
 		"is running: importing: 25%":                       {Running: true, Progress: "importing: 25%"},
 		"no file; the new attempt reports: importing: 25%": {Problem: "no file", Progress: "importing: 25%"},
 	} {
-		seen := Observation{StatefulSet: &StatefulSet{}, Job: job}
-		step := advanceJob(Spec{}, seen, Step{Reason: api.ReasonRestoring}, RunJob{})
+		seen := Observation{StatefulSet: &model.StatefulSet{}, Job: job}
+		step := advanceJob(Spec{}, seen, Step{Reason: api.ReasonRestoring}, model.RunJob{})
 		status := &api.RestoreStatus{Phase: api.PhaseRunning}
 		Describe(&api.RaftClusterStatus{Restore: status}, 1, Spec{}, seen, step, time.Time{})
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // The message distinguishes a lagging follower, which only needs time, from a follower that does not reply, which may
@@ -20,7 +21,7 @@ func TestMessageForUnhealthyFollower(t *testing.T) {
 		w.startCluster()
 		at := w.observe()
 		leader, _ := at.seen.Leader()
-		follower, _ := find(at.seen.Pods, func(p Pod) bool { return p.Name != leader.Name })
+		follower, _ := model.Find(at.seen.Pods, func(p Pod) bool { return p.Name != leader.Name })
 
 		for i, p := range leader.Report.Progress {
 			if p.ID == follower.Report.MemberID {
@@ -75,15 +76,15 @@ func TestDeadPodUnderFullQuota(t *testing.T) {
 	} {
 		x.pod.Name = "db-0"
 		seen := Observation{
-			Persisted:   PersistedState{ClusterID: "c", Initialized: true},
-			StatefulSet: &StatefulSet{Replicas: 1, Revision: "new"},
+			Persisted:   model.PersistedState{ClusterID: "c", Initialized: true},
+			StatefulSet: &model.StatefulSet{Replicas: 1, Revision: "new"},
 			Pods:        []Pod{x.pod},
 			Claims:      []Claim{{Pod: "db-0"}},
-			Refused:     map[Recreation]string{newPod("db-0"): "exceeded quota"},
+			Refused:     map[model.Recreation]string{model.NewPod("db-0"): "exceeded quota"},
 		}
 
 		step := Next(Spec{Name: "db", Replicas: 1}, seen, crashedAt)
-		if _, deleted := step.Action.(DeletePod); deleted != x.deleted {
+		if _, deleted := step.Action.(model.DeletePod); deleted != x.deleted {
 			t.Errorf("%s: step = %s, want DeletePod = %t", name, step, x.deleted)
 		}
 	}
@@ -95,21 +96,21 @@ func TestLeadershipGoesToAMemberThatAllCanReach(t *testing.T) {
 	w.startCluster()
 	seen := w.observe().seen
 	leader, _ := seen.Leader()
-	followers := without(leader.membership().Voters(), []string{leader.Report.MemberID})
+	followers := model.Without(leader.Membership().Voters(), []string{leader.Report.MemberID})
 
 	target := func() Pod {
-		return transferLeadership(seen, leader, followers, Step{}).Action.(TransferLeadership).To
+		return transferLeadership(seen, leader, followers, Step{}).Action.(model.TransferLeadership).To
 	}
 	usual := target()
 
-	other, _ := find(seen.Pods, func(p Pod) bool { return p.Name != leader.Name && p.Name != usual.Name })
+	other, _ := model.Find(seen.Pods, func(p Pod) bool { return p.Name != leader.Name && p.Name != usual.Name })
 	other.Report.Disconnected = []string{usual.Report.MemberID}
 	if got := target(); got.Name == usual.Name {
 		t.Errorf("target = %s, want another member, because %s cannot reach it", got.Name, other.Name)
 	}
 
 	other.Report.Disconnected = nil
-	usual.Report.Disconnected = without(followers, []string{usual.Report.MemberID})
+	usual.Report.Disconnected = model.Without(followers, []string{usual.Report.MemberID})
 	if s := transferLeadership(seen, leader, followers, Step{}); !s.Waiting() {
 		t.Errorf("%s can reach no other follower, but the step is: %s", usual.Name, s.Message)
 	}
@@ -127,9 +128,9 @@ func TestLeaderStaysUntilItsFollowersAreConnected(t *testing.T) {
 	w.startCluster()
 	seen := w.observe().seen
 	leader, _ := seen.Leader()
-	followers := without(leader.membership().Voters(), []string{leader.Report.MemberID})
-	a, _ := seen.podOfMember(followers[0])
-	b, _ := seen.podOfMember(followers[1])
+	followers := model.Without(leader.Membership().Voters(), []string{leader.Report.MemberID})
+	a, _ := seen.PodOfMember(followers[0])
+	b, _ := seen.PodOfMember(followers[1])
 
 	a.Report.Disconnected = []string{b.Report.MemberID}
 	s := transferLeadership(seen, leader, followers, Step{})

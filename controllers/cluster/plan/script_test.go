@@ -14,6 +14,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // TestScripts runs the scenarios in testdata against a simulated cluster (see world), and compares the planner's steps
@@ -150,7 +151,7 @@ func (w *world) runCommand(t *testing.T, d *datadriven.TestData) string {
 		w.crash(n)
 	case "queue":
 		w.want.FollowsOperator = true
-		w.blocking = BlockingCluster{Stalled: d.HasArg("stalled")}
+		w.blocking = model.BlockingCluster{Stalled: d.HasArg("stalled")}
 		if len(d.CmdArgs) > 0 {
 			w.blocking.Name = d.CmdArgs[0].Key
 		}
@@ -244,7 +245,7 @@ func (w *world) runCommand(t *testing.T, d *datadriven.TestData) string {
 	case "power-cut":
 		w.cutPower(n)
 	case "restart-operator":
-		w.absences = Absences{}
+		w.absences = model.Absences{}
 	case "volumes":
 		w.expansionRejected = d.HasArg("fixed")
 	case "copy":
@@ -271,11 +272,11 @@ func (w *world) runCommand(t *testing.T, d *datadriven.TestData) string {
 	case "bad-image":
 		w.breakImage(0)
 	case "clear-status":
-		w.persisted = PersistedState{}
+		w.persisted = model.PersistedState{}
 	case "orphan":
 		w.statefulSet.Terminating = true
 	case "recreate":
-		w.persisted = PersistedState{}
+		w.persisted = model.PersistedState{}
 		w.serving = nil
 		w.objectsOutdated = true
 		w.garbageIterations = 3

@@ -1,31 +1,14 @@
 package plan
 
 import (
-	"cmp"
-
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // A standby is created like an empty cluster, and is then opened as a standby. From then on its leader does the work,
 // and decides when a promotion is safe (see package node/standby). The operator only passes on the role that the spec
 // wants, and reports. All other rules treat a standby like any cluster. A migration uses a standby too (migration.go).
-
-// isStandby reports whether the cluster is a standby of an archive, or should become one.
-func isStandby(want Spec, seen Observation) bool {
-	return want.Migration == nil && (want.Standby || seen.Persisted.Standby.IsActive())
-}
-
-// backupsInEffect returns s without its backup settings if the cluster is a standby that archives nothing.
-func (s Spec) backupsInEffect(seen Observation) Spec {
-	if isStandby(s, seen) || s.Migration != nil {
-		leader, ok := seen.Leader()
-		s.Archive = ok && leader.Report.Archive != nil
-		s.HasBackupTarget = s.Archive
-		s.ContinuesBackups = true
-	}
-	return s
-}
 
 // standbyProblem explains why the leader cannot make the cluster a standby, or returns "".
 func standbyProblem(leader Pod) string {
@@ -55,7 +38,7 @@ func wantedRole(want Spec, leader Pod) admin.RoleRequest {
 // clients may be waiting for it.
 func updateRole(want Spec, seen Observation) (Step, bool) {
 	leader, ok := seen.Leader()
-	if !ok || !leader.Report.Open || standbyProblem(leader) != "" || seen.isDeferred(SetRole{}) {
+	if !ok || !leader.Report.Open || standbyProblem(leader) != "" || isDeferred(seen, model.SetRole{}) {
 		return Step{}, false
 	}
 
@@ -66,7 +49,7 @@ func updateRole(want Spec, seen Observation) (Step, bool) {
 		isInForce = now.Promote != request.Standby && hasSameTerms
 	}
 
-	s := Step{Action: SetRole{Leader: leader, Request: request}, Operation: seen.Persisted.Operation.Name()}
+	s := Step{Action: model.SetRole{Leader: leader, Request: request}, Operation: seen.Persisted.Operation.Name()}
 	switch {
 	case leader.Report.Migration != nil:
 		s.Reason = api.ReasonMigrating
@@ -88,14 +71,14 @@ func cancelRestoreOfStandby(seen Observation, s Step) Step {
 	if seen.Job != nil {
 		return deleteJob(seen.Job, s)
 	}
-	s.Action = PatchStatus{AbandonCluster: true}
+	s.Action = model.PatchStatus{AbandonCluster: true}
 	return s
 }
 
 // checkStandby keeps a standby from being reported as ready unless it follows its source.
 func checkStandby(s *situation) finding {
 	leader, ok := s.seen.Leader()
-	if !ok || (!isStandby(s.want, s.seen) && s.want.Migration == nil) {
+	if !ok || (!model.IsStandby(s.want, s.seen) && s.want.Migration == nil) {
 		return finding{}
 	}
 	if why := standbyProblem(leader); why != "" {
@@ -125,43 +108,4 @@ func checkStandby(s *situation) finding {
 		f.stalled = api.ReasonNotFollowing
 	}
 	return f
-}
-
-// standbyStatus computes status.standby. It is set before a new standby is opened, and stays active until the leader
-// reports the promotion. Otherwise, a quick change of the spec could open a cluster that has no data.
-func standbyStatus(want Spec, seen Observation) *api.StandbyStatus {
-	before := seen.Persisted.Standby
-	leader, ok := seen.Leader()
-	if ok && leader.Report.Standby != nil && !leader.Report.Standby.IsMigration {
-		return reportedStandby(leader.Report)
-	}
-
-	serves := ok && leader.Report.Open && leader.Report.Standby == nil
-	switch {
-	case serves && !want.Standby && leader.Report.Promotion == "": // the request has never taken effect
-		return nil
-	case serves && !want.Standby && before != nil:
-		return &api.StandbyStatus{Phase: api.PhasePromoted, Promotion: leader.Report.Promotion}
-	case !isStandby(want, seen):
-		return before
-	}
-
-	// Nothing shows that it follows now, but the lag keeps growing from the last known state.
-	waiting := *cmp.Or(before, &api.StandbyStatus{})
-	waiting.Phase = api.Phase(admin.StandbyWaiting)
-	return &waiting
-}
-
-func reportedStandby(leader *admin.Status) *api.StandbyStatus {
-	s := leader.Standby
-	status := &api.StandbyStatus{
-		Phase:        api.Phase(cmp.Or(s.Phase, admin.StandbyWaiting)),
-		Revision:     s.Revision,
-		LagRevisions: s.LagRevisions(),
-		Promotion:    leader.Promotion,
-	}
-	if !s.Until.IsZero() {
-		status.SyncTime = new(statusTime(s.Until))
-	}
-	return status
 }

@@ -8,6 +8,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // awaitReason runs the world until status.reason is reason.
@@ -69,7 +70,7 @@ func TestConfirmationIsPassedOnOnlyWithAPromotion(t *testing.T) {
 	w.requireDone(t)
 
 	w.want.Standby = false
-	got, _ := w.reconcile().Action.(SetRole)
+	got, _ := w.reconcile().Action.(model.SetRole)
 	if want := (admin.RoleRequest{Confirmation: "yes"}); got.Request != want {
 		t.Errorf("request = %+v, want %+v", got.Request, want)
 	}

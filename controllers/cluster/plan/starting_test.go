@@ -12,10 +12,11 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // A member that the operator has just created or restarted looks like a failed member. These tests check that the
-// condition Degraded distinguishes the two (see starting.go): it stays False while such a starting member behaves
+// condition Degraded distinguishes the two (see model/starting.go): it stays False while such a starting member behaves
 // normally, and becomes True for any real failure. The tests use a simulated cluster (see world_test.go), in which
 // w.template(name, true) starts a rolling update to a template whose Pods never start.
 
@@ -88,7 +89,7 @@ func TestFailuresDuringARollingUpdateShowAtOnce(t *testing.T) {
 		"the new Pod crashes":                func(w *world) { w.pods[restarted].crashedAt = w.now },
 		"the new Pod cannot be scheduled":    func(w *world) { w.pods[restarted].unscheduled = true },
 		"the node of the new Pod is lost":    func(w *world) { w.togglePower(restarted) },
-		"the progress deadline passes":       func(w *world) { w.now = w.now.Add(DefaultDeadline + time.Second) },
+		"the progress deadline passes":       func(w *world) { w.now = w.now.Add(model.DefaultDeadline + time.Second) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			// The Pods of the new template never start, so the update keeps waiting for the first one.
@@ -161,7 +162,7 @@ func TestFailureOfTheOnlyMemberShowsAtOnce(t *testing.T) {
 	for name, fail := range map[string]func(*world){
 		"the new Pod crashes":             func(w *world) { w.pods[0].crashedAt = w.now },
 		"the new Pod cannot be scheduled": func(w *world) { w.pods[0].unscheduled = true },
-		"the progress deadline passes":    func(w *world) { w.now = w.now.Add(DefaultDeadline + time.Second) },
+		"the progress deadline passes":    func(w *world) { w.now = w.now.Add(model.DefaultDeadline + time.Second) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Namespace: "shop", Replicas: 1})
@@ -216,7 +217,7 @@ func TestErrorsWhileKubernetesSetsUpAPod(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := newWorldWithStuckUpdate()
 			at := w.observe()
-			at.seen.Blocked = []BlockedPod{{Name: "db-1", Reason: mountError, SettingUp: c.settingUp}}
+			at.seen.Blocked = []model.BlockedPod{{Name: "db-1", Reason: mountError, SettingUp: c.settingUp}}
 			if !c.isStarting {
 				at.seen.Persisted.Operation.StartingMembers = nil
 			}
@@ -244,7 +245,7 @@ func TestPodThatIsBeingSetUpHidesNoBlockedPod(t *testing.T) {
 	}
 
 	at := w.observe()
-	at.seen.Blocked = []BlockedPod{
+	at.seen.Blocked = []model.BlockedPod{
 		{Name: "db-3", Reason: "Unschedulable", SettingUp: true},
 		{Name: "db-4", Reason: "ErrImagePull"},
 	}
@@ -291,13 +292,13 @@ func TestRestartedMemberMayLookForItsLeaderAndCatchUp(t *testing.T) {
 		restarted.Report.Ready = false
 		restarted.Report.Unhealthy = &admin.Unhealthy{Cause: cause}
 
-		if got := seen.hasFailedToStart(restarted.Name); got != wantFailed {
+		if got := seen.HasFailedToStart(restarted.Name); got != wantFailed {
 			t.Errorf("cause %s: hasFailedToStart = %v, want %v", cause, got, wantFailed)
 		}
 	}
 }
 
-// Once the member has run for longer than contactPatience, having no contact with the leader is a failure too.
+// Once the member has run for longer than ContactPatience, having no contact with the leader is a failure too.
 func TestRestartedMemberMustFindItsLeaderSoonButMayCatchUpSlowly(t *testing.T) {
 	for cause, wantFailed := range map[admin.Cause]bool{
 		admin.CauseStarting: false,
@@ -307,11 +308,11 @@ func TestRestartedMemberMustFindItsLeaderSoonButMayCatchUpSlowly(t *testing.T) {
 	} {
 		seen := newStartedWorld(1).observe().seen
 		restarted := &seen.Pods[2]
-		restarted.RunningFor = contactPatience + time.Second
+		restarted.RunningFor = model.ContactPatience + time.Second
 		restarted.Report.Ready = false
 		restarted.Report.Unhealthy = &admin.Unhealthy{Cause: cause}
 
-		if got := seen.hasFailedToStart(restarted.Name); got != wantFailed {
+		if got := seen.HasFailedToStart(restarted.Name); got != wantFailed {
 			t.Errorf("cause %s: hasFailedToStart = %v, want %v", cause, got, wantFailed)
 		}
 	}
@@ -343,7 +344,7 @@ func checkDegraded(t *testing.T, at *snapshot, w *world, want metav1.ConditionSt
 // scale-out begins, although that operation has a new deadline.
 func TestNextOperationDoesNotHideAMemberThatMissedTheDeadline(t *testing.T) {
 	w := newWorldWithStuckUpdate()
-	w.now = w.now.Add(DefaultDeadline + time.Second)
+	w.now = w.now.Add(model.DefaultDeadline + time.Second)
 	w.reconcile()
 
 	w.want.Replicas = 5
@@ -466,7 +467,7 @@ func TestRecreatedPodDoesNotHideItsFailure(t *testing.T) {
 	w.pods[1].unscheduled = true
 	w.reconcile()
 
-	for w.now.Sub(began) <= DefaultDeadline {
+	for w.now.Sub(began) <= model.DefaultDeadline {
 		w.now = w.now.Add(time.Minute)
 		w.pods[1] = nil
 		w.reconcile()
@@ -481,8 +482,8 @@ func TestRecreatedPodDoesNotHideItsFailure(t *testing.T) {
 // A member that is cut off from the network answers neither the leader nor the operator.
 func TestRestartedMemberMustAnswerSoon(t *testing.T) {
 	for runningFor, wantFailed := range map[time.Duration]bool{
-		contactPatience / 2:           false,
-		contactPatience + time.Second: true,
+		model.ContactPatience / 2:           false,
+		model.ContactPatience + time.Second: true,
 	} {
 		seen := newStartedWorld(1).observe().seen
 		restarted := &seen.Pods[2]
@@ -490,7 +491,7 @@ func TestRestartedMemberMustAnswerSoon(t *testing.T) {
 		restarted.Ready = false
 		restarted.Report = nil
 
-		if got := seen.hasFailedToStart(restarted.Name); got != wantFailed {
+		if got := seen.HasFailedToStart(restarted.Name); got != wantFailed {
 			t.Errorf("silent for %s: hasFailedToStart = %v, want %v", runningFor, got, wantFailed)
 		}
 	}

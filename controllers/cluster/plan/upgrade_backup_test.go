@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // worldWithBucket returns a healthy cluster of release 1.5.0 with a backup target, which finalizes upgrades quickly.
@@ -94,7 +96,7 @@ func TestFailedBackupPreventsOnlyTheAutomaticFinalization(t *testing.T) {
 			s := w.steps(t, 10)
 			w.requireUpgradeState(t, 3, 5, 1)
 			requireMessage(t, s, "has failed: correct the cause")
-			if !s.healthy() || !w.persisted.Upgrade.FinalizationTime.IsZero() {
+			if !s.Healthy() || !w.persisted.Upgrade.FinalizationTime.IsZero() {
 				t.Errorf("step = %s and upgrade = %+v, want a ready cluster without a finalization time",
 					s, w.persisted.Upgrade)
 			}
@@ -108,7 +110,7 @@ func TestFailedBackupPreventsOnlyTheAutomaticFinalization(t *testing.T) {
 
 func TestRefusedRaftBackupDoesNotBlockTheUpgrade(t *testing.T) {
 	w := worldWithBucket(t, bucketWorks)
-	w.rejectedAction = CreateUpgradeBackup{}
+	w.rejectedAction = model.CreateUpgradeBackup{}
 	w.changeRelease(6)
 	w.steps(t, 60)
 	w.requireUpgradeState(t, 3, 5, 0)

@@ -6,7 +6,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/api/resource"
 
-	"raftsman.dev/api/admin"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // The user sets storage.size back to 1Gi while the claim template has 2Gi. Volumes never shrink, so the needed size
@@ -25,7 +25,7 @@ func TestSizeIsAMinimum(t *testing.T) {
 		{name: "no claim was admitted", needed: "1Gi", tooLarge: true},
 	} {
 		want := Spec{Name: "db", Replicas: 3, Storage: resource.MustParse("1Gi")}
-		seen := Observation{StatefulSet: &StatefulSet{Replicas: 3, Storage: resource.MustParse("2Gi")}}
+		seen := Observation{StatefulSet: &model.StatefulSet{Replicas: 3, Storage: resource.MustParse("2Gi")}}
 		for n, sizes := range strings.Fields(x.claims) {
 			size, capacity, _ := strings.Cut(sizes, "/")
 			seen.Claims = append(seen.Claims, Claim{
@@ -73,37 +73,12 @@ func TestNewStatefulSetIsKept(t *testing.T) {
 		for _, second := range claims {
 			first.Pod, second.Pod = "db-0", "db-1"
 			seen := Observation{Claims: []Claim{first, second}}
-			seen.StatefulSet = &StatefulSet{Replicas: 2, Storage: appliedStorage(wanted(seen), seen)}
+			seen.StatefulSet = &model.StatefulSet{Replicas: 2, Storage: appliedStorage(wanted(seen), seen)}
 
 			if _, recreates := changeTemplateClass(wanted(seen), seen); recreates {
 				t.Fatalf("a new StatefulSet with size %s is recreated, want it kept; claims: %+v",
 					&seen.StatefulSet.Storage, seen.Claims)
 			}
 		}
-	}
-}
-
-func TestDataSizeIsRoundedUp(t *testing.T) {
-	for bytes, want := range map[int64]string{1: "64Mi", 64 << 20: "64Mi", 120e6: "128Mi", 100 << 30: "100Gi"} {
-		if got := dataSize(bytes).String(); got != want {
-			t.Errorf("dataSize(%d) = %s, want %s", bytes, got, want)
-		}
-	}
-}
-
-// A half-empty volume is grown if its member needs a larger snapshot to catch up.
-func TestVolumeWithoutRoomForASnapshotGrows(t *testing.T) {
-	limit := resource.MustParse("10Gi")
-
-	// The disk has 1Gi, of which half is free. It would count as low below 128Mi.
-	disk := admin.Disk{FreeBytes: 1 << 29, SizeBytes: 1 << 30, LowBytes: 1 << 27}
-	if got := grownSize(&disk, limit); !got.IsZero() {
-		t.Errorf("without a snapshot: grownSize = %s, want 0", &got)
-	}
-
-	// The member needs a snapshot of 1Gi. A volume grows by half, rounded up to whole GiB, which gives 2Gi.
-	disk.UnfitSnapshotBytes = 1 << 30
-	if got := grownSize(&disk, limit); got.String() != "2Gi" {
-		t.Errorf("with a snapshot: grownSize = %s, want 2Gi", &got)
 	}
 }

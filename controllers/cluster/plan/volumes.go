@@ -7,6 +7,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // This file has the rules that maintain and expand the members' claims (PersistentVolumeClaims). A rule compares the
@@ -27,36 +28,13 @@ import (
 // A Foreign claim existed before the cluster, and may belong to another program, so it is never changed. A step's
 // Operation appears in the status. bootstrapOr replaces it with Bootstrap while the cluster is being created.
 
-// ExpansionFailure describes the storage driver's last attempt to expand a volume, if that attempt has failed.
-type ExpansionFailure struct {
-	// Error is the storage driver's error message, if any.
-	Error string
-	// Infeasible is true if the storage driver has rejected the size for good. Otherwise, it keeps retrying.
-	Infeasible bool
-}
-
-// claimsInUse returns the claims of the StatefulSet's Pods, including Pods that are stopped for hibernation or for a
-// Job. Retained claims of removed members are not in use.
-func (o Observation) claimsInUse(want Spec) []Claim {
-	return slices.DeleteFunc(slices.Clone(o.Claims), func(c Claim) bool { return !o.isInUse(want, c) })
-}
-
-func (o Observation) isInUse(want Spec, c Claim) bool {
-	// While the Pods are stopped, the StatefulSet's replica count does not show how many claims will be needed again.
-	stopped := o.Persisted.HibernatedReplicas
-	if o.Persisted.stoppedForJob() {
-		stopped = max(stopped, want.Replicas)
-	}
-	return o.StatefulSet != nil && !c.Terminating && want.Ordinal(c.Pod) < max(o.StatefulSet.Replicas, stopped)
-}
-
 // setClaimOwners is the rule that corrects the owner references and labels of claims, so that nothing deletes a claim
 // by mistake. It comes before any other change to a claim.
 func setClaimOwners(_ Spec, seen Observation) (Step, bool) {
 	for _, c := range seen.Claims {
 		if c.WrongMetadata && !c.Terminating && !c.Foreign {
 			return Step{
-				Action:    SetClaimOwner{c},
+				Action:    model.SetClaimOwner{c},
 				Reason:    api.ReasonApplyingObjects,
 				Operation: bootstrapOr(seen, seen.Persisted.Operation.Name()),
 				Message: fmt.Sprintf("setting owner and labels of volume claim %s as storage.retention requires",
@@ -73,18 +51,18 @@ func setClaimOwners(_ Spec, seen Observation) (Step, bool) {
 // corrects the claim.
 func createClaims(want Spec, seen Observation) (Step, bool) {
 	set := seen.StatefulSet
-	if !set.OtherClaimMetadata || !seen.providesClass() {
+	if !set.OtherClaimMetadata || !providesClass(seen) {
 		return Step{}, false
 	}
 
 	for n := range set.Replicas {
 		name := want.Pod(n)
-		_, hasPod := seen.pod(name)
-		if _, hasClaim := seen.claim(name); hasClaim || hasPod {
+		_, hasPod := seen.Pod(name)
+		if _, hasClaim := seen.Claim(name); hasClaim || hasPod {
 			continue
 		}
 		return Step{
-			Action:    CreateClaim{Member: name, Size: set.Storage},
+			Action:    model.CreateClaim{Member: name, Size: set.Storage},
 			Reason:    api.ReasonApplyingObjects,
 			Operation: bootstrapOr(seen, seen.Persisted.Operation.Name()),
 			Message:   fmt.Sprintf("creating the volume claim of %s with the labels and annotations of the spec", name),
@@ -93,15 +71,9 @@ func createClaims(want Spec, seen Observation) (Step, bool) {
 	return Step{}, false
 }
 
-// Enlarges reports whether claim c is in use and must request a larger size. An unbound claim cannot be expanded yet.
-func (o Observation) Enlarges(want Spec, c Claim) bool {
-	mayChange := !want.Paused && !want.Deleting && !c.Foreign
-	return mayChange && o.isInUse(want, c) && c.Bound && c.Size.Cmp(want.Storage) < 0
-}
-
 // rejectedExpansion returns the first claim in use for which the API server rejects the desired size.
-func (o Observation) rejectedExpansion(want Spec) (Claim, bool) {
-	return find(o.claimsInUse(want), func(c Claim) bool { return c.Refusal != "" })
+func rejectedExpansion(seen Observation, want Spec) (Claim, bool) {
+	return model.Find(seen.ClaimsInUse(want), func(c Claim) bool { return c.Refusal != "" })
 }
 
 // expandVolumes is the rule that raises the requested size of the claims, one claim per step. If the API server rejects
@@ -111,15 +83,15 @@ func (o Observation) rejectedExpansion(want Spec) (Claim, bool) {
 // The rule does not wait for the volumes to grow, so that lost members can be replaced in the meantime. It needs no
 // quorum, because a full disk may be the cause of an outage.
 func expandVolumes(want Spec, seen Observation) (Step, bool) {
-	staysSmall := func(c Claim) bool { return c.Refusal != "" && !want.changesClassOf(c) }
-	if slices.ContainsFunc(seen.claimsInUse(want), staysSmall) {
+	staysSmall := func(c Claim) bool { return c.Refusal != "" && !want.ChangesClassOf(c) }
+	if slices.ContainsFunc(seen.ClaimsInUse(want), staysSmall) {
 		return Step{}, false
 	}
 
 	for _, c := range seen.Claims {
 		if seen.Enlarges(want, c) && c.Refusal == "" {
 			return Step{
-				Action:    ExpandClaim{Claim: c, Size: want.Storage},
+				Action:    model.ExpandClaim{Claim: c, Size: want.Storage},
 				Reason:    api.ReasonExpandingVolumes,
 				Operation: bootstrapOr(seen, api.OperationExpandVolumes),
 				Message: fmt.Sprintf("expanding volume %s from %s to %s",
@@ -137,13 +109,13 @@ func recreateStatefulSet(want Spec, seen Observation, _ Pod, _ *Membership) (Ste
 	tooSmall := !set.Terminating && set.Storage.Cmp(want.Storage) < 0
 	// The new StatefulSet takes its whole template from the spec. The rest of the spec must therefore be acceptable,
 	// and a pending change of the VolumeAttributesClass must have reached all volumes.
-	if !seen.Persisted.Initialized || !tooSmall || !seen.canApplyStatefulSet(want) || seen.awaitsAttributes(want) {
+	if !seen.Persisted.Initialized || !tooSmall || !canApplyStatefulSet(seen, want) || awaitsAttributes(seen, want) {
 		return Step{}, false
 	}
 
 	// Every Pod must have a claim, and every claim must have grown. A pending resize of the file system counts as
 	// grown, because the volume itself has the new size.
-	used := seen.claimsInUse(want)
+	used := seen.ClaimsInUse(want)
 	if len(used) < int(set.Replicas) {
 		return Step{}, false
 	}
@@ -155,8 +127,8 @@ func recreateStatefulSet(want Spec, seen Observation, _ Pod, _ *Membership) (Ste
 	}
 
 	return Step{
-		Action:    RecreateStatefulSet{seen.StatefulSet},
-		Recreates: Recreation{StatefulSet: true},
+		Action:    model.RecreateStatefulSet{seen.StatefulSet},
+		Recreates: model.Recreation{StatefulSet: true},
 		Reason:    api.ReasonExpandingVolumes,
 		Operation: api.OperationExpandVolumes,
 		Message: fmt.Sprintf(
@@ -168,15 +140,15 @@ func recreateStatefulSet(want Spec, seen Observation, _ Pod, _ *Membership) (Ste
 // canApplyStatefulSet reports whether a StatefulSet built from the spec could replace the existing StatefulSet. While
 // the spec's version, its StorageClass or one of its objects is rejected, only the existing StatefulSet has a usable
 // template.
-func (o Observation) canApplyStatefulSet(want Spec) bool {
-	hasProblem := o.ClassProblem != "" || want.TemplateProblem != ""
-	return !o.objectsRejected() && !hasProblem && UnsupportedUpgrade(want, want.Version, o) == ""
+func canApplyStatefulSet(seen Observation, want Spec) bool {
+	hasProblem := seen.ClassProblem != "" || want.TemplateProblem != ""
+	return !objectsRejected(seen) && !hasProblem && model.UnsupportedUpgrade(want, want.Version, seen) == ""
 }
 
 // objectsRejected reports whether the last attempt to apply the objects was rejected.
-func (o Observation) objectsRejected() bool {
-	return slices.ContainsFunc(o.Deferred, func(d DeferredStep) bool {
-		_, applies := d.Step.Action.(ApplyObjects)
+func objectsRejected(seen Observation) bool {
+	return slices.ContainsFunc(seen.Deferred, func(d model.DeferredStep) bool {
+		_, applies := d.Step.Action.(model.ApplyObjects)
 		return applies && d.Refusal != ""
 	})
 }
@@ -187,7 +159,7 @@ func appliedStorage(want Spec, seen Observation) resource.Quantity {
 	if seen.StatefulSet != nil {
 		return seen.StatefulSet.Storage
 	}
-	return seen.templateSize(want)
+	return templateSize(seen, want)
 }
 
 // finishExpansion reports the ApplyObjects step s as the end of a volume expansion, if s recreates the StatefulSet that
@@ -207,34 +179,34 @@ func finishExpansion(want Spec, seen Observation, s Step) Step {
 // awaitExpansion is the last rule. It waits for volumes that are being expanded, or tells the user what to do if they
 // cannot be expanded.
 func awaitExpansion(want Spec, seen Observation, _ Pod, _ *Membership) (Step, bool) {
-	if c, refused := seen.rejectedExpansion(want); refused {
+	if c, refused := rejectedExpansion(seen, want); refused {
 		return expansionRefusedStep(want, c), true
 	}
 
-	expanding := slices.DeleteFunc(seen.claimsInUse(want), func(c Claim) bool {
+	expanding := slices.DeleteFunc(seen.ClaimsInUse(want), func(c Claim) bool {
 		return !c.Bound || c.Size.Cmp(want.Storage) < 0 || c.Capacity.Cmp(want.Storage) >= 0
 	})
-	if c, rejected := find(expanding, func(c Claim) bool { return c.Expansion.Infeasible }); rejected {
+	if c, rejected := model.Find(expanding, func(c Claim) bool { return c.Expansion.Infeasible }); rejected {
 		return expansionInfeasibleStep(want, c), true
 	}
 
-	s := Step{Action: Wait{}, Reason: api.ReasonExpandingVolumes, Operation: api.OperationExpandVolumes}
-	if c, failed := find(expanding, func(c Claim) bool { return c.Expansion.Error != "" }); failed {
-		return s.wait("the expansion of volume %s to %s has failed, and Kubernetes is retrying: %s",
+	s := Step{Action: model.Wait{}, Reason: api.ReasonExpandingVolumes, Operation: api.OperationExpandVolumes}
+	if c, failed := model.Find(expanding, func(c Claim) bool { return c.Expansion.Error != "" }); failed {
+		return s.Wait("the expansion of volume %s to %s has failed, and Kubernetes is retrying: %s",
 			c.Name, want.Storage.String(), c.Expansion.Error)
 	}
 	if len(expanding) > 0 {
 		c := expanding[0]
 		if c.FileSystemResizePending {
-			return s.wait("volume %s has been expanded to %s, but its file system has not: "+
+			return s.Wait("volume %s has been expanded to %s, but its file system has not: "+
 				"if this does not change, restart Pod %s", c.Name, want.Storage.String(), c.Pod)
 		}
-		return s.wait("waiting for the expansion of volume %s to %s", c.Name, want.Storage.String())
+		return s.Wait("waiting for the expansion of volume %s to %s", c.Name, want.Storage.String())
 	}
 
 	// No volume is growing any more. The rest depends on the StatefulSet.
 	set := seen.StatefulSet
-	if seen.awaitsAttributes(want) && !set.Terminating {
+	if awaitsAttributes(seen, want) && !set.Terminating {
 		// Its recreation waits for a change of the VolumeAttributesClass, which checkVolumeAttributes reports.
 		return Step{}, false
 	}
@@ -261,7 +233,7 @@ func expansionRefusedStep(want Spec, c Claim) Step {
 
 // expansionInfeasibleStep returns the step that reports why the storage driver rejects the expansion of claim c.
 func expansionInfeasibleStep(want Spec, c Claim) Step {
-	cause := "the storage driver rejects the size" + withReason(c.Expansion.Error)
+	cause := "the storage driver rejects the size" + model.WithReason(c.Expansion.Error)
 	return cannotExpandStep(want, c.Name, c.Capacity, "remove the cause in the storage system", cause)
 }
 
@@ -273,7 +245,7 @@ func cannotExpandStep(want Spec, name string, has resource.Quantity, remedy, cau
 	}
 
 	return Step{
-		Action:  None{},
+		Action:  model.None{},
 		Reason:  api.ReasonVolumeExpansionRefused,
 		Stalled: api.ReasonVolumeExpansionRefused,
 		Message: fmt.Sprintf("volume %s stays at %s, because it cannot be expanded to %s: %s, or %s (%s)",
@@ -281,13 +253,17 @@ func cannotExpandStep(want Spec, name string, has resource.Quantity, remedy, cau
 	}
 }
 
-// volumeSize returns the largest size that a claim in use requests, or zero if no claim has a volume.
-func (o Observation) volumeSize(want Spec) resource.Quantity {
-	var largest resource.Quantity
-	for _, c := range o.claimsInUse(want) {
-		if !c.Empty {
-			largest = larger(largest, c.Size)
+// templateSize returns the volume size for the claim template of a new StatefulSet. A new member's volume must hold the
+// other members' data, even if their volumes have grown beyond the size in the spec.
+//
+// The operator recreates a StatefulSet whose template size is below want.Storage or above templateSize. That cannot
+// loop, because the result lies in this range, and stays the same when the StatefulSet is recreated.
+func templateSize(seen Observation, want Spec) resource.Quantity {
+	size := want.Storage
+	for _, c := range seen.Claims {
+		if seen.MayHoldData(c) { // including a member that is about to leave, which may have the only copy
+			size = model.Larger(size, c.Size)
 		}
 	}
-	return largest
+	return size
 }

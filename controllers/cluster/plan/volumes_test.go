@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"k8s.io/apimachinery/pkg/api/resource"
+
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // Each test calls one rule of the planner, which returns a step and whether the rule applies. The claims have the size
@@ -15,7 +17,7 @@ func TestRejectedExpansionBlocksOthersUnlessClaimIsReplaced(t *testing.T) {
 	want := Spec{Name: "db", Replicas: 2, Class: "new", Storage: resource.MustParse("2Gi")}
 	for _, earlierClass := range []bool{false, true} {
 		seen := Observation{
-			StatefulSet: &StatefulSet{Replicas: 2},
+			StatefulSet: &model.StatefulSet{Replicas: 2},
 			Claims: []Claim{
 				{Pod: "db-0", Bound: true, OtherClass: earlierClass, Refusal: "forbidden"},
 				{Pod: "db-1", Bound: true},
@@ -26,7 +28,7 @@ func TestRejectedExpansionBlocksOthersUnlessClaimIsReplaced(t *testing.T) {
 		if expands != earlierClass {
 			t.Errorf("previous class %t: expandVolumes applies = %t, want %t", earlierClass, expands, earlierClass)
 		}
-		if expands && step.Action.(ExpandClaim).Claim.Pod != "db-1" {
+		if expands && step.Action.(model.ExpandClaim).Claim.Pod != "db-1" {
 			t.Errorf("previous class %t: step = %s, want it to expand the claim of db-1", earlierClass, step)
 		}
 	}
@@ -37,7 +39,7 @@ func TestForeignClaimIsNotModified(t *testing.T) {
 	want := Spec{Name: "db", Replicas: 1, Storage: resource.MustParse("1Gi")}
 	for _, foreign := range []bool{false, true} {
 		seen := Observation{
-			StatefulSet: &StatefulSet{Replicas: 1},
+			StatefulSet: &model.StatefulSet{Replicas: 1},
 			Claims:      []Claim{{Pod: "db-0", Bound: true, WrongMetadata: true, Foreign: foreign}},
 		}
 
@@ -54,7 +56,7 @@ func TestScalingInKeepsForeignClaim(t *testing.T) {
 	want := Spec{Name: "db", Replicas: 1}
 	for _, foreign := range []bool{false, true} {
 		seen := Observation{
-			StatefulSet: &StatefulSet{Replicas: 1},
+			StatefulSet: &model.StatefulSet{Replicas: 1},
 			Claims:      []Claim{{Pod: "db-1", Bound: true, Foreign: foreign}},
 		}
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // This file has the basic faults that TestRandomWorlds injects into the simulated cluster (see world_test.go), and
@@ -205,7 +206,7 @@ func (w *world) loseStatus(int) bool {
 	if w.serving == nil || w.needsStatus() {
 		return false
 	}
-	w.persisted = PersistedState{}
+	w.persisted = model.PersistedState{}
 	w.want.UID += "+"
 	w.job = nil
 	w.resourceVersion++
@@ -274,7 +275,7 @@ func (w *world) revertVersion() {
 	if w.serving != nil {
 		newest = w.serving.minor
 	}
-	for _, v := range w.observe().seen.runningVersions() {
+	for _, v := range w.observe().seen.RunningVersions() {
 		newest = max(newest, int(v.Minor()))
 	}
 	if w.want.Version == tagOf(newest) {
@@ -290,7 +291,7 @@ func (w *world) revertVersion() {
 func (w *world) endFaults() {
 	w.endRestoreFaults()
 	w.endIncidents()
-	w.blocking = BlockingCluster{}
+	w.blocking = model.BlockingCluster{}
 	w.want.OperatorVersion = "" // an operator without a version supports every cluster version
 	w.rejectedAction = nil
 	w.refusedKind = ""

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // This file adds unhealthy members to the simulated cluster (see world_test.go), and checks that the planner disrupts
@@ -99,20 +100,20 @@ func (w *world) reportHealth(r *admin.Status, n int) {
 // at is the observation from which s was planned.
 func (w *world) checkHealth(at *snapshot, s Step) {
 	switch a := s.Action.(type) {
-	case TransferLeadership:
+	case model.TransferLeadership:
 		// In a cluster that serves clients, an unhealthy member may become the leader only if it still serves clients
 		// itself, and the current leader is unhealthy too.
 		if to := a.To.Report; to.Unhealthy != nil && to.Open && (a.Leader.Report.Unhealthy == nil || !to.Ready) {
 			w.violation("%s chooses an unhealthy leader", s)
 		}
-	case EvictPod:
+	case model.EvictPod:
 		w.checkDisruption(at, s, a.Pod)
-	case DeletePod:
+	case model.DeletePod:
 		w.checkDisruption(at, s, a.Pod)
-	case ChangeMembership:
+	case model.ChangeMembership:
 		// Removing a member that the spec still wants starts its replacement, which is a disruption too.
 		for _, p := range at.seen.Pods {
-			if p.Report != nil && at.want.isDesired(p.Name) && slices.Contains(a.Remove, p.Report.MemberID) {
+			if p.Report != nil && at.want.IsDesired(p.Name) && slices.Contains(a.Remove, p.Report.MemberID) {
 				w.checkDisruption(at, s, p)
 			}
 		}
@@ -125,7 +126,7 @@ func (w *world) checkDisruption(at *snapshot, s Step, target Pod) {
 		return
 	}
 	for _, p := range at.seen.Pods {
-		if p.Report != nil && p.Report.Unhealthy != nil && at.seen.Membership().has(p.Report.MemberID) {
+		if p.Report != nil && p.Report.Unhealthy != nil && at.seen.Membership().Has(p.Report.MemberID) {
 			w.violation("%s, although %s is unhealthy", s, p.Name)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // This file simulates in-place restores during an incident, such as cordoned nodes or a bad image (see world_test.go
@@ -136,26 +137,26 @@ func (w *world) observePreflight(s *snapshot) {
 		return
 	}
 
-	stranded := map[string]UnusableNode{}
+	stranded := map[string]model.UnusableNode{}
 	for n, c := range w.claims {
-		if c != nil && c.nodeProblem() != NodeUsable {
-			stranded[w.names[n]] = UnusableNode{Problem: c.nodeProblem(), Name: c.node()}
+		if c != nil && c.nodeProblem() != model.NodeUsable {
+			stranded[w.names[n]] = model.UnusableNode{Problem: c.nodeProblem(), Name: c.node()}
 		}
 	}
 	s.seen.VolumeNodes.Stranded = stranded
 }
 
 // nodeProblem returns what Kubernetes reports about the volume's node.
-func (c *claimState) nodeProblem() NodeProblem {
+func (c *claimState) nodeProblem() model.NodeProblem {
 	switch {
 	case c.outOfService:
-		return NodeOutOfService
+		return model.NodeOutOfService
 	case c.beyondPartition, c.isLost() && !c.unnoticed:
-		return NodeNotReady
+		return model.NodeNotReady
 	case c.isStranded():
-		return NodeCordoned
+		return model.NodeCordoned
 	}
-	return NodeUsable
+	return model.NodeUsable
 }
 
 // restoreDuringIncident requests an in-place restore under faults that do not heal. The operator must either reject the
@@ -236,7 +237,7 @@ func (w *world) checkRestoreEnds() {
 		// The status is lost after the restore. Skip that if the image is broken, because only the status records the
 		// last working image.
 		if w.runUntil(maxIterations, ended) && !isBroken(w.want.Image) {
-			w.persisted = PersistedState{}
+			w.persisted = model.PersistedState{}
 			w.resourceVersion++
 		}
 	case 2:

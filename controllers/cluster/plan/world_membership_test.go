@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // This file simulates how the members of the simulated cluster (see world_test.go) handle the operator's admin
@@ -83,11 +84,11 @@ func (w *world) bootstrap(at *snapshot, s Step, pod Pod, c *claimState) {
 // applyChange performs a membership change on the leader. It is a planner bug if the change is based on a different
 // membership than the leader had reported, or overlaps another change. A change that merely arrives late is rejected
 // without a violation.
-func (w *world) applyChange(at *snapshot, g *group, change ChangeMembership) {
+func (w *world) applyChange(at *snapshot, g *group, change model.ChangeMembership) {
 	leader, _ := at.seen.Leader()
 	if m := leader.Report.Membership; change.Index != m.Index || m.Joint || !m.Committed {
 		w.violation("change%s was planned on index %d, joint %v, committed %v",
-			change.describe(), m.Index, m.Joint, m.Committed)
+			change.Describe(), m.Index, m.Joint, m.Committed)
 		return
 	}
 	if change.Index != g.membership.Index || g.membership.Joint || !g.membership.Committed {
@@ -99,8 +100,8 @@ func (w *world) applyChange(at *snapshot, g *group, change ChangeMembership) {
 		if _, known := g.membership.Find(m.ID); known {
 			return
 		}
-		if p, _ := at.seen.pod(m.Name); minorIn(p.Report.Version) < g.minor {
-			w.violation("change%s adds a member that lacks the cluster version", change.describe())
+		if p, _ := at.seen.Pod(m.Name); minorIn(p.Report.Version) < g.minor {
+			w.violation("change%s adds a member that lacks the cluster version", change.Describe())
 		}
 		members = append(members, m)
 	}
@@ -145,7 +146,7 @@ func (w *world) applyChange(at *snapshot, g *group, change ChangeMembership) {
 	old := g.membership
 	w.changeMembership(g, members, joint)
 	if hadQuorum && !hasQuorum(g.membership, w.healthyMembers(g)) {
-		w.violation("change%s caused the loss of the quorum", change.describe())
+		w.violation("change%s caused the loss of the quorum", change.Describe())
 	}
 
 	// The PodDisruptionBudget must be raised before the cluster grows, or a node drain could end the larger quorum. The
@@ -161,14 +162,14 @@ func (w *world) applyChange(at *snapshot, g *group, change ChangeMembership) {
 // checkRemovals checks that change removes no member that should stay. A voter may be removed if it is not desired, if
 // the spec calls for its replacement, if its data is corrupt, or if another member replaces it in the same change. A
 // learner may also be removed if its data is lost.
-func (w *world) checkRemovals(at *snapshot, g *group, change ChangeMembership) {
+func (w *world) checkRemovals(at *snapshot, g *group, change model.ChangeMembership) {
 	for _, id := range change.Remove {
 		e, ok := g.membership.Find(id)
 		if !ok {
-			w.violation("change%s removes %s, which is not a member", change.describe(), id)
+			w.violation("change%s removes %s, which is not a member", change.Describe(), id)
 			continue
 		}
-		if !at.want.isDesired(e.Name) {
+		if !at.want.IsDesired(e.Name) {
 			continue
 		}
 
@@ -187,9 +188,9 @@ func (w *world) checkRemovals(at *snapshot, g *group, change ChangeMembership) {
 
 		switch {
 		case !lost:
-			w.violation("change%s removes %s of %s, whose data is intact", change.describe(), id, e.Name)
+			w.violation("change%s removes %s of %s, whose data is intact", change.Describe(), id, e.Name)
 		case votesInNew(e) && !replaced && (c == nil || !c.corrupt):
-			w.violation("change%s removes %s of %s before another member replaces it", change.describe(), id, e.Name)
+			w.violation("change%s removes %s of %s before another member replaces it", change.Describe(), id, e.Name)
 		}
 	}
 }
@@ -198,7 +199,7 @@ func (w *world) checkRemovals(at *snapshot, g *group, change ChangeMembership) {
 // causes: the user has requested it, its node has been lost for too long, or its volume has another StorageClass. If
 // the spec has no class, voters keep their volumes. A class that is known to be missing is no cause either.
 func mayReplace(at *snapshot, e admin.Member) bool {
-	c, _ := at.seen.claim(e.Name)
+	c, _ := at.seen.Claim(e.Name)
 	nodeLost := at.mayGiveUpNode(e.Name)
 	otherClass := c.OtherClass && (at.want.Class != "" || !votesInNew(e)) && at.want.Class != missingClass
 	return e.ID == at.want.ReplaceMember || nodeLost || otherClass

@@ -1,8 +1,6 @@
 package plan
 
-import (
-	"time"
-)
+import "time"
 
 // This file adds node failures to the simulated cluster (see world_test.go). Volumes are local, so the state of a node
 // is stored with its volume's claim. The faults take the ordinal n of a Pod, and report whether they were possible.

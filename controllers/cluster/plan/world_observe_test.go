@@ -7,6 +7,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // This file does for the simulated cluster (see world_test.go) what package observe does for a real cluster: it turns
@@ -27,7 +28,7 @@ type snapshot struct {
 	// revision and image describe the Pod template that the operator would apply. While the version in the spec is
 	// rejected, that is the current template.
 	revision, image string
-	statefulSet     StatefulSet
+	statefulSet     model.StatefulSet
 	minAvailable    int32
 	pods            [maxPods]Pod
 	reports         [maxPods]admin.Status
@@ -56,7 +57,7 @@ func (w *world) observe() *snapshot {
 	s.refusedKind = w.refusedKind
 	s.seen = Observation{Persisted: w.persisted, Pods: s.pods[:0], Claims: s.claims[:0]}
 	// The worlds do not simulate users. See observeAccess for a cluster with authentication.
-	s.seen.TLS = TLS{Authentication: AuthenticationOff, PublishedClients: api.TLSAllow}
+	s.seen.TLS = model.TLS{Authentication: model.AuthenticationOff, PublishedClients: api.TLSAllow}
 	if w.persisted.Operation != nil {
 		op := *w.persisted.Operation
 		s.seen.Persisted.Operation = &op
@@ -83,7 +84,7 @@ func (w *world) observe() *snapshot {
 
 	w.observeTemplate(s)
 
-	if w.job != nil && w.persisted.stoppedForJob() {
+	if w.job != nil && w.persisted.StoppedForJob() {
 		s.seen.Job = new(w.job.Job)
 	}
 	w.observeUpgradeBackup(s)
@@ -97,10 +98,11 @@ func (w *world) observe() *snapshot {
 	// Report the Pods that Kubernetes cannot create or cannot schedule.
 	for n, refused := range w.blocked {
 		if refused && w.pods[n] == nil && w.statefulSet != nil && n < int(w.statefulSet.Replicas) {
-			s.seen.Blocked = append(s.seen.Blocked, BlockedPod{Name: w.names[n], Reason: "exceeded quota: pods=2"})
+			blocked := model.BlockedPod{Name: w.names[n], Reason: "exceeded quota: pods=2"}
+			s.seen.Blocked = append(s.seen.Blocked, blocked)
 		}
 		if p := w.pods[n]; p != nil && p.unscheduled && w.statefulSet != nil {
-			s.seen.Blocked = append(s.seen.Blocked, BlockedPod{Name: w.names[n], Reason: "Unschedulable"})
+			s.seen.Blocked = append(s.seen.Blocked, model.BlockedPod{Name: w.names[n], Reason: "Unschedulable"})
 		}
 	}
 	w.observePreflight(s)
@@ -129,7 +131,7 @@ func (w *world) observeTemplate(s *snapshot) {
 
 	missing := w.statefulSet == nil || w.minAvailable == nil
 	if w.objectsOutdated || missing || w.statefulSet.Revision != s.revision || w.statefulSet.Image != s.image {
-		s.seen.Outdated = []OutdatedObject{{Kind: "StatefulSet", Name: "db", Reason: "outdated"}}
+		s.seen.Outdated = []model.OutdatedObject{{Kind: "StatefulSet", Name: "db", Reason: "outdated"}}
 	}
 }
 
@@ -270,9 +272,9 @@ func hashStatus(seen Observation) uint64 {
 
 	for _, p := range seen.Pods {
 		bit(p.Ready && !p.Terminating)
-		bit(seen.outdated(p))
+		bit(seen.IsOutdated(p))
 		bit(p.Report != nil)
-		bit(p.unhealthy() != nil)
+		bit(p.Unhealthy() != nil)
 		if p.Report != nil {
 			leads := p.Report.Role == admin.RoleLeader
 			bit(leads)

@@ -7,6 +7,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // This file adds quorum loss and recovery to the simulated cluster (see world_test.go). A recovery turns the volume of
@@ -364,7 +365,7 @@ func (w *world) pursueRecovery() {
 // newestMember returns the Pod of the responding member with the newest log.
 func newestMember(seen Observation) (newest Pod) {
 	for _, p := range seen.Pods {
-		if seen.isMember(p) && (newest.Report == nil || p.Report.Last > newest.Report.Last) {
+		if seen.IsMember(p) && (newest.Report == nil || p.Report.Last > newest.Report.Last) {
 			newest = p
 		}
 	}
@@ -507,7 +508,7 @@ func (w *world) checkDiscardedWrites(survivor *claimState) {
 
 // checkSilentNodes checks that a restore or a recovery does not start while it would have to wait for an unresponsive
 // node. If that node returned, the operation would discard the node's writes.
-func (w *world) checkSilentNodes(at *snapshot, s Step, p PatchStatus) {
+func (w *world) checkSilentNodes(at *snapshot, s Step, p model.PatchStatus) {
 	beginsRecovery := p.Recovery != nil && p.Recovery.Phase == api.PhaseStopping
 	beginsRestore := p.InPlace != nil && !w.persisted.InPlace.InProgress()
 	waits := func(p Pod) bool { return p.NodeNotReady && !p.NodeOutOfService }

@@ -3,6 +3,8 @@ package plan
 import (
 	"reflect"
 	"time"
+
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // This file lets the API server of the simulated cluster (see world_test.go) reject requests, as a quota or an
@@ -45,7 +47,7 @@ func (s *snapshot) plan(now time.Time) Step {
 
 // tryRecreation reports whether the API server would accept the objects in r, and records a rejection in the
 // observation.
-func (s *snapshot) tryRecreation(r Recreation) bool {
+func (s *snapshot) tryRecreation(r model.Recreation) bool {
 	refused := (r.Pod && s.refusedKind == kindPod) || (r.Claim && s.refusedKind == kindClaim) ||
 		(r.StatefulSet && s.refusedKind == kindStatefulSet)
 	if !refused {
@@ -53,7 +55,7 @@ func (s *snapshot) tryRecreation(r Recreation) bool {
 	}
 
 	if s.seen.Refused == nil {
-		s.seen.Refused = map[Recreation]string{}
+		s.seen.Refused = map[model.Recreation]string{}
 	}
 	s.seen.Refused[r] = "a new " + s.refusedKind + " is refused"
 	return false
@@ -64,29 +66,29 @@ func (s *snapshot) tryRecreation(r Recreation) bool {
 func (w *world) checkSuccessors(at *snapshot, s Step) {
 	podRefused := at.refusedKind == kindPod
 	podOrClaimRefused := podRefused || at.refusedKind == kindClaim
-	p, _ := at.seen.pod(s.Member())
-	c, _ := at.seen.claim(s.Member())
+	p, _ := at.seen.Pod(s.Member())
+	c, _ := at.seen.Claim(s.Member())
 
 	var wrong bool
 	switch a := s.Action.(type) {
-	case RecreateStatefulSet:
+	case model.RecreateStatefulSet:
 		wrong = at.refusedKind == kindStatefulSet
-	case EvictPod:
+	case model.EvictPod:
 		// If the claim is being deleted, it disappears with the Pod, so the member needs a new claim too.
 		wrong = podRefused || (podOrClaimRefused && c.Terminating)
-	case DeletePod:
+	case model.DeletePod:
 		// Nothing is lost if the Pod runs no member, or a member that is outside the cluster or already losing its
 		// volume.
 		hasMember := p.Report != nil || (p.Running && at.seen.Persisted.ClusterID != "")
-		outsideCluster := p.Report != nil && !p.joined()
+		outsideCluster := p.Report != nil && !p.Joined()
 		wrong = podRefused && hasMember && !c.Terminating && !outsideCluster
-	case DeleteClaim:
+	case model.DeleteClaim:
 		// A claim without a Pod needs no successor, and a cluster that is not initialized has no data to lose.
 		wrong = podOrClaimRefused && a.Pod != nil && at.seen.Persisted.Initialized
-	case ChangeMembership:
+	case model.ChangeMembership:
 		// Removing a working member that the spec wants is the first step of its replacement.
-		intact := len(a.Remove) == 1 && p.joined() && p.Report.MemberID == a.Remove[0]
-		wrong = podOrClaimRefused && intact && at.want.isDesired(p.Name)
+		intact := len(a.Remove) == 1 && p.Joined() && p.Report.MemberID == a.Remove[0]
+		wrong = podOrClaimRefused && intact && at.want.IsDesired(p.Name)
 	}
 
 	if wrong {
@@ -113,7 +115,7 @@ func (w *world) next(s *snapshot) Step {
 			w.violation("deferred steps undo each other: %s", step)
 			return step
 		}
-		s.seen = s.seen.AssumeDone(DeferredStep{Step: step, Refusal: t.refusal, Permanent: true})
+		s.seen = s.seen.AssumeDone(model.DeferredStep{Step: step, Refusal: t.refusal, Permanent: true})
 	}
 }
 
@@ -131,7 +133,9 @@ func (w *world) toggleRejectedAction(int) bool {
 		w.rejectedAction = nil
 		return true
 	}
-	w.rejectedAction = []Action{ApplyObjects{}, SetMinAvailable{}, AnnotateClaim{}, SetClaimOwner{}}[w.rng.IntN(4)]
+	w.rejectedAction = []model.Action{
+		model.ApplyObjects{}, model.SetMinAvailable{}, model.AnnotateClaim{}, model.SetClaimOwner{},
+	}[w.rng.IntN(4)]
 	return true
 }
 

@@ -5,6 +5,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // This file adds in-place restores to the simulated cluster (see world_test.go), together with the Job that restores
@@ -41,7 +42,7 @@ type restoreState struct {
 
 // jobState is the Job of a restore or a recovery.
 type jobState struct {
-	Job
+	model.Job
 	// ordinal selects the volume on which the Job runs.
 	ordinal int
 	// recovers is true for a recovery, and false for a restore.
@@ -92,7 +93,7 @@ func faultsDuringRestore() []fault {
 }
 
 func (w *world) setRestoreRequest(r api.RestoreInPlaceSpec) {
-	w.want.InPlace = RestoreInPlace{Request: r}
+	w.want.InPlace = model.RestoreInPlace{Request: r}
 	w.resourceVersion++
 }
 
@@ -229,7 +230,7 @@ func (w *world) restoreLostData() {
 }
 
 // createJob performs RunJob.
-func (w *world) createJob(s Step, a RunJob) {
+func (w *world) createJob(s Step, a model.RunJob) {
 	n := w.ordinal(a.Member)
 	allStopped := countExisting(w.pods) == 0 && w.statefulSet != nil && w.statefulSet.Replicas == 0
 	if w.job != nil || !allStopped || w.claims[n] == nil {
@@ -237,7 +238,7 @@ func (w *world) createJob(s Step, a RunJob) {
 	}
 
 	j := &jobState{
-		Job:     Job{Name: "db-restore", UID: w.newID("job"), Key: a.Key},
+		Job:     model.Job{Name: "db-restore", UID: w.newID("job"), Key: a.Key},
 		ordinal: n,
 		claim:   w.claims[n].uid,
 		image:   a.Image,
@@ -290,7 +291,7 @@ func (w *world) runJob() {
 		j.Problem = "no space left"
 		j.FullVolumeBytes = c.capacity.Value()
 	default:
-		j.Job = Job{Name: j.Name, UID: j.UID, Key: j.Key, Succeeded: true}
+		j.Job = model.Job{Name: j.Name, UID: j.UID, Key: j.Key, Succeeded: true}
 		if j.recovers {
 			w.runRecoveryJob(c, j.cluster)
 		} else if c.cluster != j.cluster {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // This file runs the simulated cluster (see world_test.go) without injecting faults, and checks liveness: the planner
@@ -129,7 +130,7 @@ func (w *world) checkDone() error {
 
 		// The operator does not wait for an expansion to a size that the user has since removed from the spec.
 		c := w.claims[n]
-		awaited := c.size.Cmp(larger(w.want.Storage, w.want.MaxStorage)) <= 0
+		awaited := c.size.Cmp(model.Larger(w.want.Storage, w.want.MaxStorage)) <= 0
 		if c.capacity.Cmp(w.want.Storage) < 0 || (awaited && c.capacity.Cmp(c.size) < 0) {
 			return fmt.Errorf("volume %d has capacity %s, but requests %s and the spec has %s",
 				n, &c.capacity, &c.size, &w.want.Storage)

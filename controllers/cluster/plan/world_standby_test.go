@@ -5,6 +5,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // This file adds standbys and migrations to the simulated cluster (see world_test.go). The source is not simulated: a
@@ -19,7 +20,7 @@ type standbyState struct {
 }
 
 // openGroupAs performs OpenToClients.
-func (w *world) openGroupAs(at *snapshot, g *group, a OpenToClients) {
+func (w *world) openGroupAs(at *snapshot, g *group, a model.OpenToClients) {
 	if g.openToClients {
 		return
 	}

@@ -5,6 +5,8 @@ import (
 	"strconv"
 
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/clusterstatus"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // This file does for the simulated cluster (see world_test.go) what the reconciler and package act do for a real
@@ -42,10 +44,10 @@ func (w *world) reconcileOrCrash(crash bool) Step {
 		w.resourceVersion++
 	}
 
-	w.persistOperation(operation(s.want, s.seen, step, w.now))
-	w.persisted.Counts = s.seen.counts()
-	w.persisted.InPlace = restoreInPlaceStatus(s.want, s.seen, decisions(s.want, s.seen, step, w.now))
-	w.persisted.Standby = standbyStatus(s.want, s.seen)
+	w.persistOperation(clusterstatus.Operation(s.want, s.seen, step, w.now))
+	w.persisted.Counts = s.seen.Counts()
+	w.persisted.InPlace = clusterstatus.RestoreInPlace(s.want, s.seen, decisions(s.want, s.seen, step, w.now))
+	w.persisted.Standby = clusterstatus.Standby(s.want, s.seen)
 	w.persistVersions(s)
 	if w.oneIn(16) {
 		w.checkStatus(s, step)
@@ -134,85 +136,85 @@ func (w *world) perform(at *snapshot, s Step) {
 	w.checkRetention(at, s)
 
 	switch a := s.Action.(type) {
-	case ApplyObjects:
+	case model.ApplyObjects:
 		if w.writeStatefulSet(at, s, a.StatefulSet, a.Replicas) {
 			w.statefulSet.Generation++
 			w.applyBudget(at, s, a.MinAvailable)
 		}
-	case ScaleStatefulSet:
+	case model.ScaleStatefulSet:
 		w.writeStatefulSet(at, s, a.StatefulSet, a.Replicas)
-	case SetMinAvailable:
+	case model.SetMinAvailable:
 		w.setMinAvailable(a.MinAvailable)
-	case PatchStatus:
+	case model.PatchStatus:
 		w.checkSilentNodes(at, s, a)
 		w.patchVersions(s, a)
 		w.patchStatus(a)
-	case CreateUpgradeBackup:
+	case model.CreateUpgradeBackup:
 		w.createUpgradeBackup(s, a)
-	case FinalizeUpgrade:
+	case model.FinalizeUpgrade:
 		w.finalize(s, a)
-	case AnnotateClaim:
+	case model.AnnotateClaim:
 		if c := w.claim(a.Claim); c != nil {
 			c.annotated = a.MemberID
 			c.abandoned = w.persisted.AbandonedClusters
 		}
-	case SetClaimOwner:
+	case model.SetClaimOwner:
 		if c := w.claim(a.Claim); c != nil {
 			c.wrongMetadata = false
 		}
-	case ExpandClaim:
+	case model.ExpandClaim:
 		w.expandClaim(at, s, a)
-	case ModifyClaim:
+	case model.ModifyClaim:
 		w.modifyClaim(s, a)
-	case RecreateStatefulSet:
+	case model.RecreateStatefulSet:
 		w.orphanPods(at, s, a.StatefulSet)
-	case EvictPod:
+	case model.EvictPod:
 		w.terminatePod(s, a.Pod, a.StatefulSet)
-	case DeletePod:
+	case model.DeletePod:
 		w.terminatePod(s, a.Pod, a.StatefulSet)
 		if a.Force {
 			w.forceDelete(s, a.Pod)
 		}
-	case DeleteEmptyClaim:
+	case model.DeleteEmptyClaim:
 		if c := w.claim(a.Claim); c != nil && c.isEmpty() {
 			c.terminating = true
 		}
-	case DeleteClaim:
+	case model.DeleteClaim:
 		w.deleteClaim(s, a)
-	case CreateClaim:
+	case model.CreateClaim:
 		if n := w.ordinal(a.Member); w.claims[n] == nil && w.refusedKind != kindClaim {
 			w.claims[n] = &claimState{uid: w.newID("claim"), class: at.want.Class, size: a.Size, capacity: a.Size}
 			w.claims[n].createdEmpty = true
 			w.claims[n].attributes = newAttributes(at.want.AttributesClass)
 		}
-	case RunJob:
+	case model.RunJob:
 		w.createJob(s, a)
-	case DeleteJob:
+	case model.DeleteJob:
 		if w.job != nil && w.job.UID == a.Job.UID {
 			w.deleteJob()
 		}
-	case BootstrapCluster:
+	case model.BootstrapCluster:
 		if c := w.receiver(a.Pod); c != nil {
 			w.bootstrap(at, s, a.Pod, c)
 		}
-	case ChangeMembership:
+	case model.ChangeMembership:
 		if g := w.groupLedBy(a.Leader); g != nil {
 			w.applyChange(at, g, a)
 		}
-	case TransferLeadership:
+	case model.TransferLeadership:
 		if g := w.groupLedBy(a.Leader); g != nil {
 			w.transferLeadership(g, a.To.Report.MemberID)
 		}
-	case OpenToClients:
+	case model.OpenToClients:
 		if g := w.groupLedBy(a.Leader); g != nil {
 			w.checkRedundancy(at, g)
 			w.openGroupAs(at, g, a)
 		}
-	case SetRole:
+	case model.SetRole:
 		if g := w.groupLedBy(a.Leader); g != nil {
 			g.setRole(a.Request)
 		}
-	case RequestMigration:
+	case model.RequestMigration:
 		if w.receiver(a.Pod) != nil {
 			w.pods[w.ordinal(a.Pod.Name)].sourceDigest = a.Source.Digest()
 		}
@@ -239,7 +241,7 @@ func (w *world) claim(planned Claim) *claimState {
 // writeStatefulSet performs the part of ApplyObjects or ScaleStatefulSet that creates or updates the StatefulSet. It
 // sets the replica count and the Pod template, and reports whether it did so. It does nothing if the StatefulSet no
 // longer has the size for which the step was planned.
-func (w *world) writeStatefulSet(at *snapshot, s Step, planned *StatefulSet, replicas int32) bool {
+func (w *world) writeStatefulSet(at *snapshot, s Step, planned *model.StatefulSet, replicas int32) bool {
 	if (planned == nil) != (w.statefulSet == nil) {
 		return false // the StatefulSet has been created or deleted since the observation
 	}
@@ -248,14 +250,14 @@ func (w *world) writeStatefulSet(at *snapshot, s Step, planned *StatefulSet, rep
 	}
 
 	storage := at.statefulSet.Storage
-	if apply, ok := s.Action.(ApplyObjects); ok {
+	if apply, ok := s.Action.(model.ApplyObjects); ok {
 		storage = apply.Storage
 	}
 	if w.statefulSet == nil {
 		w.statefulSetCount++
 		w.templateClass = at.want.Class
 		w.templateAttributes = at.want.AttributesClass
-		w.statefulSet = &StatefulSet{UID: "set" + strconv.Itoa(w.statefulSetCount), Storage: storage}
+		w.statefulSet = &model.StatefulSet{UID: "set" + strconv.Itoa(w.statefulSetCount), Storage: storage}
 	}
 	if at.seen.StatefulSet != nil && at.statefulSet.Storage.Cmp(storage) != 0 {
 		w.violation("%s changes the size of new volumes from %s", s, at.statefulSet.Storage.String())
@@ -294,8 +296,8 @@ func (w *world) applyBudget(at *snapshot, s Step, minAvailable int32) {
 	if w.minAvailable != nil && minAvailable < *w.minAvailable && w.budgetTooLow(at, minAvailable) {
 		w.violation("%s lowers the budget from %d", s, *w.minAvailable)
 	}
-	if leader, ok := at.seen.Leader(); ok && w.serving != nil && minAvailable < requiredAvailable(leader.membership()) {
-		w.violation("%s makes a budget below the %d that are needed", s, requiredAvailable(leader.membership()))
+	if leader, ok := at.seen.Leader(); ok && w.serving != nil && minAvailable < requiredAvailable(leader.Membership()) {
+		w.violation("%s makes a budget below the %d that are needed", s, requiredAvailable(leader.Membership()))
 	}
 	w.objectsOutdated, w.minAvailable = false, &minAvailable
 	w.statefulSet.AbandonedClusters = at.seen.Persisted.AbandonedClusters
@@ -340,7 +342,7 @@ func requiredAvailable(m *Membership) int32 {
 }
 
 // patchStatus performs a PatchStatus step.
-func (w *world) patchStatus(p PatchStatus) {
+func (w *world) patchStatus(p model.PatchStatus) {
 	if (p.BootstrapMember != "" || p.AbandonCluster) && w.serving != nil {
 		w.violation("a cluster is bootstrapped or abandoned after a cluster has served clients")
 	}
@@ -374,8 +376,8 @@ func (w *world) patchStatus(p PatchStatus) {
 }
 
 // terminatePod deletes or evicts a Pod, and checks that its cluster keeps the quorum if it had one.
-func (w *world) terminatePod(s Step, pod Pod, set *StatefulSet) {
-	_, evict := s.Action.(EvictPod)
+func (w *world) terminatePod(s Step, pod Pod, set *model.StatefulSet) {
+	_, evict := s.Action.(model.EvictPod)
 	n := w.ordinal(pod.Name)
 	p := w.pods[n]
 	if p == nil || p.uid != pod.UID || p.terminating {
@@ -427,7 +429,7 @@ func (w *world) evictionAllowed(ordinal int) bool {
 
 // deleteClaim performs DeleteClaim, and checks that the claim does not hold a member's data. A restore may delete such
 // a claim, as long as it can still be rolled back.
-func (w *world) deleteClaim(s Step, a DeleteClaim) {
+func (w *world) deleteClaim(s Step, a model.DeleteClaim) {
 	n := w.ordinal(a.Claim.Pod)
 	c := w.claim(a.Claim)
 	if c == nil || c.terminating {

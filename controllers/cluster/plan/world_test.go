@@ -12,6 +12,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // maxPods is the size of the arrays that are indexed by ordinal. It is larger than the number of Pods that any spec may
@@ -46,7 +47,7 @@ type world struct {
 
 	// The RaftCluster. want is its spec, and persisted is the part of its status that the planner reads back.
 	want      Spec
-	persisted PersistedState
+	persisted model.PersistedState
 	// revision identifies the Pod template in the spec. The next ApplyObjects sets it on the StatefulSet.
 	revision string
 	// minor is the minor version of the image in the spec, 1.minor.0.
@@ -60,7 +61,7 @@ type world struct {
 
 	// The other Kubernetes objects. A nil pointer means that the object does not exist. minAvailable stands for the
 	// PodDisruptionBudget. The arrays are indexed by ordinal, and every Pod has a claim.
-	statefulSet  *StatefulSet
+	statefulSet  *model.StatefulSet
 	minAvailable *int32
 	names        [maxPods]string
 	pods         [maxPods]*podState
@@ -87,22 +88,22 @@ type world struct {
 
 	// The operator's memory. attempts holds the latest rejected attempts, keyed by Step.RetryKey. snapshots holds the
 	// latest observations, on which a suspended operator may still act, and snapshotCount counts all observations.
-	absences      Absences
+	absences      model.Absences
 	attempts      map[string]rejectedAttempt
 	snapshots     [4]*snapshot
 	snapshotCount int
 
 	// The faults that are in effect.
-	badRevisions      []string        // Pod templates whose Pods never start
-	unreadyRevision   string          // a Pod template whose Pods run a member but never become ready
-	slowRevision      string          // a Pod template whose members are slow
-	unreachable       [maxPods]bool   // the Pods that do not respond to the operator
-	blocked           [maxPods]bool   // the Pods that Kubernetes refuses to create
-	schedulablePods   int             // how many Pods fit on the schedulable nodes; zero means no limit
-	expansionRejected bool            // volumes cannot be expanded
-	refusedKind       string          // the kind of object that the API server refuses to create, if any
-	rejectedAction    Action          // the API server rejects steps whose action has this type
-	blocking          BlockingCluster // another cluster that must finish rolling out the operator's image first
+	badRevisions      []string              // Pod templates whose Pods never start
+	unreadyRevision   string                // a Pod template whose Pods run a member but never become ready
+	slowRevision      string                // a Pod template whose members are slow
+	unreachable       [maxPods]bool         // the Pods that do not respond to the operator
+	blocked           [maxPods]bool         // the Pods that Kubernetes refuses to create
+	schedulablePods   int                   // how many Pods fit on the schedulable nodes; zero means no limit
+	expansionRejected bool                  // volumes cannot be expanded
+	refusedKind       string                // the kind of object that the API server refuses to create, if any
+	rejectedAction    model.Action          // the API server rejects steps whose action has this type
+	blocking          model.BlockingCluster // another cluster that must finish rolling out the operator's image first
 
 	// What the invariant checks remember about the past.
 	lastCrash time.Time // the latest member crash that the operator could see
@@ -182,7 +183,7 @@ type claimState struct {
 	terminating   bool
 	createdEmpty  bool // it was created after the cluster was initialized
 	class         string
-	attributes    VolumeAttributes
+	attributes    model.VolumeAttributes
 	// size is the requested size, and capacity is the volume's actual size.
 	size, capacity resource.Quantity
 
@@ -406,7 +407,7 @@ func (w *world) recreateRaftCluster() {
 		w.setVersion(at)
 	}
 
-	w.persisted = PersistedState{}
+	w.persisted = model.PersistedState{}
 	w.want.UID += "+"
 	w.job = nil
 	w.objectsOutdated = true
@@ -705,7 +706,7 @@ func (w *world) startCluster() {
 	size := w.want.Replicas
 	minAvailable := budget(int(size))
 
-	w.statefulSet = &StatefulSet{
+	w.statefulSet = &model.StatefulSet{
 		Replicas: size,
 		Revision: w.revision,
 		Image:    w.want.Image,
@@ -749,7 +750,7 @@ func (w *world) startCluster() {
 	})
 	g.leader = w.claims[w.rng.IntN(int(size))].member
 	w.groups, w.serving = []*group{g}, g
-	w.persisted = PersistedState{ClusterID: g.id, BootstrapMember: w.claims[0].member, Initialized: true}
+	w.persisted = model.PersistedState{ClusterID: g.id, BootstrapMember: w.claims[0].member, Initialized: true}
 	w.persisted.Version = w.want.Version
 	w.persisted.Image = w.want.Image
 	w.persisted.ClusterVersion = clusterVersionOf(w.minor)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // This file adds the backup before an upgrade to the simulated cluster (see world_test.go). It checks that the first
@@ -26,7 +27,7 @@ const backupDuration, backupTimeout = 4 * time.Second, 40 * time.Second
 
 // backupState is a simulated RaftBackup. cluster and clusterVersion are the parts of its label.
 type backupState struct {
-	UpgradeBackup
+	model.UpgradeBackup
 	cluster, clusterVersion string
 	createdAt, endedAt      time.Time
 }
@@ -54,7 +55,7 @@ func upgradeBackupFaults() []fault {
 		}},
 		{"RaftBackups are deleted, and refused", func(w *world, _ int) bool {
 			w.backups = nil
-			w.rejectedAction = CreateUpgradeBackup{}
+			w.rejectedAction = model.CreateUpgradeBackup{}
 			return true
 		}},
 	}
@@ -95,7 +96,7 @@ func (w *world) observeUpgradeBackup(s *snapshot) {
 	}
 }
 
-func (w *world) createUpgradeBackup(s Step, a CreateUpgradeBackup) {
+func (w *world) createUpgradeBackup(s Step, a model.CreateUpgradeBackup) {
 	last := w.newestBackup()
 	if last != nil && last.Name != a.Supersedes {
 		return
@@ -105,7 +106,7 @@ func (w *world) createUpgradeBackup(s Step, a CreateUpgradeBackup) {
 	}
 
 	w.backups = append(w.backups, backupState{
-		UpgradeBackup:  UpgradeBackup{Name: w.newID("backup"), Generation: a.Generation},
+		UpgradeBackup:  model.UpgradeBackup{Name: w.newID("backup"), Generation: a.Generation},
 		cluster:        w.persisted.ClusterID,
 		clusterVersion: w.persisted.ClusterVersion,
 		createdAt:      w.now,
@@ -120,26 +121,26 @@ func (w *world) checkUpgradeBackup(at *snapshot, s Step) {
 	}
 
 	// The upgrade is about to begin if all Pods are outdated, and run the release of the cluster version.
-	from := at.seen.clusterVersion()
+	from := at.seen.ClusterVersion()
 	isAhead := func(p Pod) bool {
 		return p.Report == nil || minorIn(p.Report.Version) != minorIn(from) || p.Revision == set.Revision
 	}
 	mustBackUp := minorIn(set.Version) > minorIn(from) && set.Image != at.seen.Persisted.Image &&
-		!slices.ContainsFunc(at.seen.Pods, isAhead) && at.seen.allMembersHealthy()
+		!slices.ContainsFunc(at.seen.Pods, isAhead) && at.seen.AllMembersHealthy()
 	hasEnded := b != nil && (b.Complete || b.Failed)
 
 	switch a := s.Action.(type) {
-	case EvictPod, DeletePod:
+	case model.EvictPod, model.DeletePod:
 		if s.Reason == api.ReasonRollingUpdate && mustBackUp && !hasEnded {
 			w.violation("%s begins the upgrade before its backup has ended", s)
 		}
-	case Wait:
+	case model.Wait:
 		waitsForBackup := s.Reason == api.ReasonRollingUpdate && isWaitForBackup(s)
 		isUpgrade := minorIn(set.Version) > minorIn(from)
-		if waitsForBackup && (hasEnded || !isUpgrade || !at.seen.allMembersHealthy()) {
+		if waitsForBackup && (hasEnded || !isUpgrade || !at.seen.AllMembersHealthy()) {
 			w.violation("%s, although this is a repair or a rollback, or the backup has ended", s)
 		}
-	case PatchStatus:
+	case model.PatchStatus:
 		automatic := a.Upgrade != nil && at.want.FinalizeUpgrade != a.Upgrade.TargetVersion
 		if automatic && (b == nil || !b.Complete) {
 			w.violation("%s finalizes the upgrade without a backup", s)

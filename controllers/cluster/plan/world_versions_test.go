@@ -7,6 +7,9 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"raftsman.dev/controllers/cluster/clusterstatus"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // This file adds upgrades to the simulated cluster (see world_test.go). All simulated releases have the form 1.minor.0.
@@ -73,7 +76,7 @@ func (w *world) repairsQueuedTemplate(at *snapshot) bool {
 	faulty := func(revision string) bool {
 		return slices.Contains(w.badRevisions, revision) || revision == w.slowRevision
 	}
-	waits := at.seen.IsQueued(at.want) || at.seen.deferredImage(at.want) != ""
+	waits := at.seen.IsQueued(at.want) || at.seen.DeferredImage(at.want) != ""
 	return faulty(w.statefulSet.Revision) && !faulty(w.revision) && waits
 }
 
@@ -96,7 +99,7 @@ func (w *world) isTooOld(p *podState, cluster string) bool {
 func (w *world) supportedMinor(g *group) (minor int, complete bool) {
 	var all []int
 	for n, p := range w.pods {
-		if p != nil && p.running && g.membership.has(w.claims[n].member) {
+		if p != nil && p.running && g.membership.Has(w.claims[n].member) {
 			all = append(all, p.minor)
 		}
 	}
@@ -106,11 +109,11 @@ func (w *world) supportedMinor(g *group) (minor int, complete bool) {
 // persistVersions writes the status fields about versions and images, as Describe does.
 func (w *world) persistVersions(at *snapshot) {
 	before := w.persisted
-	w.persisted.Version = commonVersion(at.seen)
-	w.persisted.ClusterVersion = at.seen.clusterVersion()
-	w.persisted.Upgrade = upgradeStatus(at.want, at.seen, w.now)
-	w.persisted.Image, w.persisted.Rollout = rolloutStatus(at.want, at.seen)
-	w.persisted.DeferredImage = at.seen.deferredImage(at.want)
+	w.persisted.Version = model.CommonVersion(at.seen)
+	w.persisted.ClusterVersion = at.seen.ClusterVersion()
+	w.persisted.Upgrade = model.UpgradeStatus(at.want, at.seen, w.now)
+	w.persisted.Image, w.persisted.Rollout = clusterstatus.Rollout(at.want, at.seen)
+	w.persisted.DeferredImage = at.seen.DeferredImage(at.want)
 	if !reflect.DeepEqual(before, w.persisted) {
 		w.resourceVersion++
 	}
@@ -124,7 +127,7 @@ func (w *world) persistVersions(at *snapshot) {
 
 // patchVersions performs the part of a PatchStatus step that starts a rollout or records the decision to finalize, and
 // checks that this is allowed.
-func (w *world) patchVersions(s Step, p PatchStatus) {
+func (w *world) patchVersions(s Step, p model.PatchStatus) {
 	w.persisted.Image = cmp.Or(p.Image, w.persisted.Image)
 	w.persisted.DeferredImage = cmp.Or(p.DeferredImage, w.persisted.DeferredImage)
 	w.persisted.Upgrade = cmp.Or(p.Upgrade, w.persisted.Upgrade)
@@ -154,7 +157,7 @@ func (w *world) patchVersions(s Step, p PatchStatus) {
 }
 
 // finalize raises the cluster version, unless the members would reject that.
-func (w *world) finalize(s Step, a FinalizeUpgrade) {
+func (w *world) finalize(s Step, a model.FinalizeUpgrade) {
 	if u := w.persisted.Upgrade; u == nil || !u.Finalizing || u.TargetVersion != a.Version {
 		w.violation("%s, although the status has not recorded that decision", s)
 	}
@@ -170,7 +173,7 @@ func (w *world) finalize(s Step, a FinalizeUpgrade) {
 
 // checkImage checks that step s applies the expected image, and does not change the StatefulSet to a forbidden version.
 func (w *world) checkImage(at *snapshot, s Step) {
-	if a, applies := s.Action.(ApplyObjects); applies && a.Image != at.image {
+	if a, applies := s.Action.(model.ApplyObjects); applies && a.Image != at.image {
 		w.violation("%s applies the image %s, not %s", s, a.Image, at.image)
 	}
 

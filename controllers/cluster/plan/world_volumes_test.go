@@ -6,6 +6,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // This file adds volume expansion, StorageClasses and VolumeAttributesClasses to the simulated cluster (see
@@ -36,8 +37,8 @@ func (c *claimState) isEmpty() bool {
 }
 
 // newAttributes returns the state of a claim that is created with the given VolumeAttributesClass.
-func newAttributes(class string) VolumeAttributes {
-	a := VolumeAttributes{Requested: class, Initial: class}
+func newAttributes(class string) model.VolumeAttributes {
+	a := model.VolumeAttributes{Requested: class, Initial: class}
 	if providesVolumes(class) {
 		a.Current = class
 	}
@@ -46,7 +47,7 @@ func newAttributes(class string) VolumeAttributes {
 
 // runModification simulates the storage driver for the VolumeAttributesClass that a bound claim requests. The driver
 // waits forever for missingClass, and rejects brokenClass.
-func (w *world) runModification(a *VolumeAttributes) {
+func (w *world) runModification(a *model.VolumeAttributes) {
 	switch {
 	case a.Requested == a.Current: // nothing to modify
 	case a.Requested == missingClass:
@@ -63,13 +64,13 @@ func (w *world) runModification(a *VolumeAttributes) {
 }
 
 // modifyClaim performs ModifyClaim, unless the claim has been replaced.
-func (w *world) modifyClaim(s Step, a ModifyClaim) {
+func (w *world) modifyClaim(s Step, a model.ModifyClaim) {
 	if !a.Claim.Bound || a.AttributesClass == "" {
 		w.violation("%s, which Kubernetes does not allow", s)
 	}
 	if c := w.claim(a.Claim); c != nil {
 		was := c.attributes
-		c.attributes = VolumeAttributes{Requested: a.AttributesClass, Current: was.Current, Initial: was.Initial}
+		c.attributes = model.VolumeAttributes{Requested: a.AttributesClass, Current: was.Current, Initial: was.Initial}
 	}
 }
 
@@ -139,7 +140,7 @@ func (w *world) observeVolumes(s *snapshot) {
 }
 
 // expandClaim performs ExpandClaim, unless the claim has been replaced, is already large enough or cannot be expanded.
-func (w *world) expandClaim(at *snapshot, s Step, a ExpandClaim) {
+func (w *world) expandClaim(at *snapshot, s Step, a model.ExpandClaim) {
 	// A volume may grow only to storage.size or, automatically, up to storage.maxSize.
 	if a.Size.Cmp(at.specifiedStorage) > 0 && a.Size.Cmp(w.want.MaxStorage) > 0 {
 		w.violation("%s exceeds the sizes in the spec", s)
@@ -158,7 +159,7 @@ func (w *world) expandClaim(at *snapshot, s Step, a ExpandClaim) {
 
 // orphanPods performs RecreateStatefulSet: it deletes the StatefulSet but not its Pods, so that it can be recreated
 // with a different size or class.
-func (w *world) orphanPods(at *snapshot, s Step, planned *StatefulSet) {
+func (w *world) orphanPods(at *snapshot, s Step, planned *model.StatefulSet) {
 	// If the only reason is a larger size, all volumes in use must have reached that size first.
 	shrinks := at.statefulSet.Storage.Cmp(at.want.Storage) > 0 // shrinking the template need not wait for any volume
 	otherClass := at.seen.ChangesClass(at.want) || at.statefulSet.OtherAttributesClass
@@ -216,7 +217,7 @@ const setReclaimPolicy = "set the reclaim policy"
 // checkRetention checks that a change of the StorageClass removes no member whose volume the spec retains, because the
 // deletion of that volume follows.
 func (w *world) checkRetention(at *snapshot, s Step) {
-	_, removes := s.Action.(ChangeMembership)
+	_, removes := s.Action.(model.ChangeMembership)
 	changesClass := removes && strings.Contains(s.Message, causeClass) && at.want.Class != ""
 	if changesClass && at.want.KeepVolumes && !w.volumesOutliveClaims {
 		w.violation("%s leads to the deletion of a retained volume", s)

@@ -11,7 +11,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // The operator stores a cluster's CAs, certificates and password hashes, its state, in the CA Secret. The members'
@@ -37,10 +37,10 @@ func (c stalledCache) Get(ctx context.Context, key client.ObjectKey, into client
 func TestOutdatedCAsAreNotPublished(t *testing.T) {
 	for _, received := range []string{"demo-client", "demo-member", caSecretName} {
 		s, store, reconcile := startCluster(t)
-		seen := plan.Observation{Persisted: plan.PersistedState{Initialized: true}}
+		seen := model.Observation{Persisted: model.PersistedState{Initialized: true}}
 		// The first sync of an initialized cluster updates the backup signing key's Secret. Get that write out of the
 		// way.
-		store.Load(t.Context(), s.cluster).Sync(t.Context(), plan.Spec{}, seen, time.Now())
+		store.Load(t.Context(), s.cluster).Sync(t.Context(), model.Spec{}, seen, time.Now())
 
 		// Freeze the cache, renew the certificates, and let only one Secret's update reach the cache.
 		cache, old := stall(s), s.clientKey()
@@ -51,7 +51,7 @@ func TestOutdatedCAsAreNotPublished(t *testing.T) {
 
 		s.writes = 0
 		now := time.Now().AddDate(0, 0, renewalDue)
-		got := store.Load(t.Context(), s.cluster).Sync(t.Context(), plan.Spec{}, seen, now)
+		got := store.Load(t.Context(), s.cluster).Sync(t.Context(), model.Spec{}, seen, now)
 		if s.writes != 0 {
 			t.Errorf("only %s is current in the cache: writes = %d, want 0", received, s.writes)
 		}

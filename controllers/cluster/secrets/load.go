@@ -29,7 +29,7 @@ import (
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/authority"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 	"raftsman.dev/controllers/resource"
 )
 
@@ -234,7 +234,7 @@ func (s *Set) owned(name string) *corev1.Secret {
 }
 
 // input builds the input for package authority. It reflects the writes that the Set has made so far.
-func (s *Set) input(seen plan.Observation, now time.Time) authority.Input {
+func (s *Set) input(seen model.Observation, now time.Time) authority.Input {
 	in := authority.Input{
 		Cluster:             s.cluster,
 		Seen:                seen,

@@ -18,7 +18,7 @@ import (
 
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // The operator stores a cluster's CAs and certificates, its state, in the CA Secret in its own namespace. The members'
@@ -79,15 +79,15 @@ func (s *server) clientKey() []byte { return s.secrets["demo-client"].Data["tls.
 
 // startCluster returns a server with a cluster whose Secrets have been created, a Store for it, and a function that
 // reconciles the cluster as if the given number of days had passed since now.
-func startCluster(t *testing.T) (*server, *Store, func(days time.Duration) plan.TLS) {
+func startCluster(t *testing.T) (*server, *Store, func(days time.Duration) model.TLS) {
 	s := &server{
 		secrets: map[string]*corev1.Secret{},
 		cluster: &api.RaftCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "demo", UID: "1"}},
 	}
 	store := &Store{Objects: s, Live: s, Namespace: "operator"}
 
-	reconcile := func(days time.Duration) plan.TLS {
-		result := store.Load(t.Context(), s.cluster).Sync(t.Context(), plan.Spec{}, plan.Observation{},
+	reconcile := func(days time.Duration) model.TLS {
+		result := store.Load(t.Context(), s.cluster).Sync(t.Context(), model.Spec{}, model.Observation{},
 			time.Now().Add(days*24*time.Hour))
 		s.cluster.Status.TLS = result.TLS.Status
 		return result.TLS
@@ -128,7 +128,7 @@ func TestNoWriteAfterMove(t *testing.T) {
 	s.cluster.ResourceVersion = "later"
 
 	due := time.Now().Add(renewalDue * 24 * time.Hour)
-	store.Load(t.Context(), observed).Sync(t.Context(), plan.Spec{}, plan.Observation{}, due)
+	store.Load(t.Context(), observed).Sync(t.Context(), model.Spec{}, model.Observation{}, due)
 	if s.writes != 0 {
 		t.Errorf("writes with an outdated RaftCluster = %d, want 0", s.writes)
 	}
@@ -220,7 +220,7 @@ func TestOutdatedClusterWritesNothing(t *testing.T) {
 	s, store, _ := startCluster(t)
 	cached := s.cluster.DeepCopy()
 	s.cluster.DeletionTimestamp, s.secrets["demo-member"].OwnerReferences = new(metav1.Now()), nil
-	store.Load(t.Context(), cached).Sync(t.Context(), plan.Spec{}, plan.Observation{}, time.Now())
+	store.Load(t.Context(), cached).Sync(t.Context(), model.Spec{}, model.Observation{}, time.Now())
 	if s.writes != 0 {
 		t.Errorf("writes = %d, want 0: a RaftCluster that is being deleted must not adopt its orphan", s.writes)
 	}

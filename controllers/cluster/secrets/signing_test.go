@@ -6,7 +6,7 @@ import (
 	"time"
 
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 	"raftsman.dev/controllers/resource"
 )
 
@@ -15,7 +15,7 @@ func TestSigningKeyIsNeverReplaced(t *testing.T) {
 	const name = "demo-backup-signing"
 	s, store, _ := startCluster(t)
 	sync := func() api.SigningStatus {
-		result := store.Load(t.Context(), s.cluster).Sync(t.Context(), plan.Spec{}, plan.Observation{}, time.Now())
+		result := store.Load(t.Context(), s.cluster).Sync(t.Context(), model.Spec{}, model.Observation{}, time.Now())
 		s.cluster.Status.Signing = result.Signing
 		return result.Signing
 	}
@@ -56,7 +56,8 @@ func TestSigningKeyIsNeverReplaced(t *testing.T) {
 func TestSigningKeyWithByteOrderMark(t *testing.T) {
 	s, store, _ := startCluster(t)
 	status := func() api.SigningStatus {
-		return store.Load(t.Context(), s.cluster).Sync(t.Context(), plan.Spec{}, plan.Observation{}, time.Now()).Signing
+		loaded := store.Load(t.Context(), s.cluster)
+		return loaded.Sync(t.Context(), model.Spec{}, model.Observation{}, time.Now()).Signing
 	}
 
 	want := status()
@@ -73,7 +74,7 @@ func TestArgoCDKeepsALabelledSigningKey(t *testing.T) {
 	const name = "demo-backup-signing"
 	s, store, _ := startCluster(t)
 	syncOptions := func() string {
-		store.Load(t.Context(), s.cluster).Sync(t.Context(), plan.Spec{}, plan.Observation{}, time.Now())
+		store.Load(t.Context(), s.cluster).Sync(t.Context(), model.Spec{}, model.Observation{}, time.Now())
 		return s.secrets[name].Annotations["argocd.argoproj.io/sync-options"]
 	}
 

@@ -19,7 +19,7 @@ import (
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/authority"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 	"raftsman.dev/controllers/resource"
 )
 
@@ -33,7 +33,7 @@ const reminderInterval = 5 * time.Second
 
 // Result is the outcome of Sync.
 type Result struct {
-	TLS     plan.TLS
+	TLS     model.TLS
 	Signing api.SigningStatus
 	// Issued is true if a new member or server certificate was written to the members' Secret.
 	Issued bool
@@ -45,7 +45,7 @@ type Result struct {
 
 // Sync stores the next state, copies it into the cluster's Secrets, and prompts the kubelets to reload them. If one
 // write fails, Sync still attempts the other writes, using the state that is actually stored.
-func (s *Set) Sync(ctx context.Context, want plan.Spec, seen plan.Observation, now time.Time) (r Result) {
+func (s *Set) Sync(ctx context.Context, want model.Spec, seen model.Observation, now time.Time) (r Result) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
@@ -76,7 +76,7 @@ func (s *Set) Sync(ctx context.Context, want plan.Spec, seen plan.Observation, n
 	}
 
 	digest := pki.Digest(after.Directory)
-	reportsOldFiles := func(p plan.Pod) bool { return p.Report != nil && isBehind(p, digest) }
+	reportsOldFiles := func(p model.Pod) bool { return p.Report != nil && isBehind(p, digest) }
 	r.InProgress = after.Directory != nil && slices.ContainsFunc(seen.Pods, reportsOldFiles)
 
 	r.addErrors(errs)
@@ -138,8 +138,8 @@ func (r *Result) addErrors(errs []error) {
 // issued while the cluster is paused, or while objects of a deleted RaftCluster of the same name remain (seen.Garbage).
 // Once a cluster has certificates, a pause does not stop their renewal, because they would expire. A cluster that is
 // too old gets no new files, because its members may be unable to read them.
-func (s *Set) mayWrite(want plan.Spec, seen plan.Observation) bool {
-	if want.Deleting || plan.TooOld(want, seen) != "" {
+func (s *Set) mayWrite(want model.Spec, seen model.Observation) bool {
+	if want.Deleting || model.TooOld(want, seen) != "" {
 		return false
 	}
 	hadCertificates := s.state != nil || s.memberSecret() != nil || s.cluster.Status.TLS.Clients != ""
@@ -283,7 +283,7 @@ func (s *Set) mayHaveMoved(live metav1.Object) bool {
 // annotatePods updates an annotation on each Pod whose member has not loaded the current members' Secret. Any change to
 // a Pod makes the kubelet refresh the Pod's Secret volumes immediately, instead of within a minute. The kubelet may see
 // the Pod change before the Secret change, so the annotation is updated again as long as the member reports old files.
-func (s *Set) annotatePods(ctx context.Context, pods []plan.Pod, now time.Time) (errs []error) {
+func (s *Set) annotatePods(ctx context.Context, pods []model.Pod, now time.Time) (errs []error) {
 	secret := s.memberSecret()
 	if secret == nil {
 		return nil
@@ -309,7 +309,7 @@ func (s *Set) annotatePods(ctx context.Context, pods []plan.Pod, now time.Time) 
 }
 
 // reloadAnnotation returns the value for the annotation of Pod p. Each change of the value prompts one refresh.
-func reloadAnnotation(p plan.Pod, digest, secretVersion string, now time.Time) string {
+func reloadAnnotation(p model.Pod, digest, secretVersion string, now time.Time) string {
 	// Include the Secret's resource version, because restoring an edited Secret does not change the digest.
 	value := digest + "-" + secretVersion
 
@@ -322,6 +322,6 @@ func reloadAnnotation(p plan.Pod, digest, secretVersion string, now time.Time) s
 }
 
 // isBehind reports whether Pod p is running but its member has not reported the TLS files with the given digest.
-func isBehind(p plan.Pod, digest string) bool {
+func isBehind(p model.Pod, digest string) bool {
 	return p.Running && !p.Terminating && !authority.Uses(p, digest)
 }

@@ -10,7 +10,7 @@ import (
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/authority"
-	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 const memberSecretName = "demo-member"
@@ -18,9 +18,9 @@ const memberSecretName = "demo-member"
 // repaired reconciles an initialized cluster as if the given number of days had passed, and returns the Secrets that
 // it reports as repaired.
 func repaired(t *testing.T, s *server, store *Store, days int) []string {
-	seen := plan.Observation{Persisted: plan.PersistedState{Initialized: true}}
+	seen := model.Observation{Persisted: model.PersistedState{Initialized: true}}
 	now := time.Now().AddDate(0, 0, days)
-	return store.Load(t.Context(), s.cluster).Sync(t.Context(), plan.Spec{}, seen, now).Repaired
+	return store.Load(t.Context(), s.cluster).Sync(t.Context(), model.Spec{}, seen, now).Repaired
 }
 
 // The operator corrects every difference in a Secret, but reports a repair only if someone else has caused it.

@@ -1,4 +1,4 @@
-package plan
+package clusterstatus
 
 import (
 	"fmt"
@@ -10,6 +10,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // The leader continuously uploads the cluster's changes to the backup archive, which enables point-in-time recovery.
@@ -18,7 +19,9 @@ import (
 
 // describeArchive sets status.archive and the archive's conditions. Without a report from the leader, status.archive
 // keeps its last values.
-func describeArchive(status *api.RaftClusterStatus, generation int64, want Spec, seen Observation, now time.Time) {
+func describeArchive(
+	status *api.RaftClusterStatus, generation int64, want model.Spec, seen model.Observation, now time.Time,
+) {
 	if !want.Archive {
 		status.Archive = nil
 		meta.RemoveStatusCondition(&status.Conditions, api.ConditionArchiving)
@@ -37,7 +40,7 @@ func describeArchive(status *api.RaftClusterStatus, generation int64, want Spec,
 	c := metav1.Condition{
 		Type:               api.ConditionArchiving,
 		ObservedGeneration: generation,
-		LastTransitionTime: statusTime(now),
+		LastTransitionTime: model.StatusTime(now),
 	}
 	c.Status, c.Reason, c.Message = archiving(seen)
 	if c.Status == metav1.ConditionTrue && !want.ContinuesBackups {
@@ -60,7 +63,7 @@ func describePruning(status *api.RaftClusterStatus, generation int64, now time.T
 		Reason:             api.PruningFailed,
 		Message:            "the leader could not prune the archive: " + status.Archive.PruneProblem,
 		ObservedGeneration: generation,
-		LastTransitionTime: statusTime(now),
+		LastTransitionTime: model.StatusTime(now),
 	})
 }
 
@@ -85,9 +88,9 @@ func archiveStatus(before *api.ArchiveStatus, leader *admin.Status) *api.Archive
 	if reported.RestorableTime.IsZero() {
 		return a
 	}
-	a.LatestRestorableTime = new(statusTime(reported.RestorableTime))
+	a.LatestRestorableTime = new(model.StatusTime(reported.RestorableTime))
 	if !reported.EarliestTime.IsZero() {
-		a.EarliestRestorableTime = new(statusTime(reported.EarliestTime))
+		a.EarliestRestorableTime = new(model.StatusTime(reported.EarliestTime))
 	}
 
 	// The archive is idle if uploads work, nothing was archived since the last status, and the newest write is
@@ -113,7 +116,7 @@ func replaySize(bytes *int64) *resource.Quantity {
 }
 
 // archiving computes the Archiving condition.
-func archiving(seen Observation) (is metav1.ConditionStatus, reason, message string) {
+func archiving(seen model.Observation) (is metav1.ConditionStatus, reason, message string) {
 	const unreported = "waiting for a leader with the current spec.backup to report the archive status"
 	leader, ok := seen.Leader()
 	if !ok || leader.Report.Archive == nil {
@@ -128,7 +131,7 @@ func archiving(seen Observation) (is metav1.ConditionStatus, reason, message str
 			message = fmt.Sprintf("the Secret %s does not exist: create it, or correct spec.backup; %s", name, message)
 		}
 		return metav1.ConditionFalse, api.ReasonArchiveFailing, message
-	case seen.outdated(leader) || len(seen.Outdated) > 0: // the leader may still archive to an old target
+	case seen.IsOutdated(leader) || len(seen.Outdated) > 0: // the leader may still archive to an old target
 		return metav1.ConditionUnknown, api.ReasonWaitingForArchive, unreported
 	case reported.NeedsBackup:
 		message = leader.Name + " is taking the base backup that is required to restore from the archive"
@@ -141,4 +144,30 @@ func archiving(seen Observation) (is metav1.ConditionStatus, reason, message str
 	}
 	message = "all changes are archived, and a backup exists on which they can be replayed"
 	return metav1.ConditionTrue, api.ReasonChangesArchived, message
+}
+
+// describeProof adds the period that verified backups have proven to status.archive, and sets the condition
+// ArchiveUnproven while the leader reports that the newest of them had a problem.
+func describeProof(status *api.RaftClusterStatus, generation int64, reported *admin.Archive, now time.Time) {
+	proof := reported.Proof
+	if !proof.Time.IsZero() {
+		status.Archive.ProvenFromTime = new(model.StatusTime(proof.From))
+		status.Archive.ProvenUntilTime = new(model.StatusTime(proof.Until))
+		status.Archive.LastProofTime = new(model.StatusTime(proof.Time))
+	}
+
+	switch {
+	case reported.Branch == "": // the leader could not list the location, so the damage may still be there
+	case proof.Problem == "":
+		meta.RemoveStatusCondition(&status.Conditions, api.ArchiveUnproven)
+	default:
+		meta.SetStatusCondition(&status.Conditions, metav1.Condition{
+			Type:               api.ArchiveUnproven,
+			Status:             metav1.ConditionTrue,
+			Reason:             api.ArchiveUnproven,
+			Message:            proof.Problem,
+			ObservedGeneration: generation,
+			LastTransitionTime: model.StatusTime(now),
+		})
+	}
 }

@@ -1,6 +1,7 @@
-package plan
+package model
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"reflect"
 	"slices"
@@ -93,7 +94,7 @@ type PatchStatus struct {
 	DeferredImage string
 	Upgrade       *api.UpgradeStatus
 	Rollout       *api.RolloutStatus
-	// UnlessBlocked allows the write only while no other cluster's rollout is blocking (see queue.go).
+	// UnlessBlocked allows the write only while no other cluster's rollout is blocking (see plan/queue.go).
 	UnlessBlocked bool
 }
 
@@ -218,8 +219,8 @@ func (s Step) Kind() string { return reflect.TypeOf(s.Action).Name() }
 // interval.
 func (s Step) Done() bool { return s.Action == None{} }
 
-// healthy reports whether the step describes a running cluster that matches its spec.
-func (s Step) healthy() bool { return s.Done() && s.Reason == api.ReasonQuorumHealthy }
+// Healthy reports whether the step describes a running cluster that matches its spec.
+func (s Step) Healthy() bool { return s.Done() && s.Reason == api.ReasonQuorumHealthy }
 
 // Waiting reports whether the step waits for something in progress.
 func (s Step) Waiting() bool {
@@ -227,16 +228,16 @@ func (s Step) Waiting() bool {
 	return ok
 }
 
-// withWait returns a copy of s that waits instead of acting, with the given message and no event.
-func (s Step) withWait(format string, args ...any) Step {
+// WithWait returns a copy of s that waits instead of acting, with the given message and no event.
+func (s Step) WithWait(format string, args ...any) Step {
 	s.Action = Wait{s.Member()}
 	s.Event = ""
 	s.Message = fmt.Sprintf(format, args...)
 	return s
 }
 
-// wait is withWait for the return statement of a rule. The second result is always true, so the later rules do not run.
-func (s Step) wait(format string, args ...any) (Step, bool) { return s.withWait(format, args...), true }
+// Wait is WithWait for the return statement of a rule. The second result is always true, so the later rules do not run.
+func (s Step) Wait(format string, args ...any) (Step, bool) { return s.WithWait(format, args...), true }
 
 // Acts reports whether the step changes something outside the operator.
 func (s Step) Acts() bool { return !s.Done() && !s.Waiting() }
@@ -260,7 +261,7 @@ func (s Step) Member() string {
 			return a.Add[0].Name
 		}
 		for _, id := range slices.Concat(a.Promote, a.Remove) {
-			if m, ok := a.Leader.membership().Find(id); ok {
+			if m, ok := a.Leader.Membership().Find(id); ok {
 				return m.Name
 			}
 		}
@@ -285,3 +286,27 @@ func (s Step) Member() string {
 	}
 	return ""
 }
+
+// ClusterIDFor returns the ID of the cluster that member bootstraps for the RaftCluster with the given UID. Both inputs
+// are random, and a member ID is never reused. The cluster ID in the status therefore identifies the only disk that may
+// bootstrap the cluster: if that disk is lost, its replacement cannot create a second cluster with the same ID.
+func ClusterIDFor(uid, member string) string {
+	return fmt.Sprintf("%.8x", sha256.Sum256([]byte(uid+"/"+member)))
+}
+
+// Recreation identifies the objects that a step deletes, or starts to delete, in the expectation that they are
+// recreated. The zero value identifies no objects.
+//
+// Before performing such a step, the caller of Next asks the API server with a dry run whether it would accept the new
+// objects. If not, the caller adds the error to Observation.Refused and plans again. The step is then withheld, and the
+// later rules are tried instead. For example, a rejected rollout does not keep a learner from being promoted.
+type Recreation struct {
+	// Member is the name of the member to which the Pod and the claim belong.
+	Member string
+	// Pod, Claim and StatefulSet select the objects. If StatefulSet is set, Claim refers to a claim created from the
+	// new StatefulSet's template.
+	Pod, Claim, StatefulSet bool
+}
+
+// NewPod returns the Recreation of the member's Pod.
+func NewPod(member string) Recreation { return Recreation{Member: member, Pod: true} }

@@ -1,4 +1,4 @@
-package plan
+package model
 
 import (
 	"testing"
@@ -56,7 +56,7 @@ func TestMembershipPrefersTheLeader(t *testing.T) {
 	}
 }
 
-// hasProgressed compares the current numbers of updated Pods, voters and learners with those in the previous status. A
+// HasProgressed compares the current numbers of updated Pods, voters and learners with those in the previous status. A
 // member that merely stops or starts answering changes the observed number of voters, but that is not progress.
 //
 // In every case the cluster now has one voter with an updated Pod. The cases differ in the previous counts, and in
@@ -82,7 +82,7 @@ func TestProgressCountsOnlyRealChanges(t *testing.T) {
 			StatefulSet: &StatefulSet{Revision: "r"},
 			Pods:        []Pod{{Revision: "r", Report: r.report}},
 		}
-		if got := seen.hasProgressed(); got != r.want {
+		if got := seen.HasProgressed(); got != r.want {
 			t.Errorf("%s: hasProgressed = %t, want %t", r.name, got, r.want)
 		}
 	}

@@ -1,4 +1,4 @@
-package plan
+package clusterstatus
 
 import (
 	"slices"
@@ -9,6 +9,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // maxMessage is the maximum length, in bytes, of a condition's message before it is shortened. The operator's own
@@ -22,7 +23,7 @@ func brief(status *api.RaftClusterStatus, c metav1.Condition) string {
 	message := c.Message
 	if len(message) > maxMessage {
 		isSame := func(d api.ConditionDetails) bool { return d.Message == message }
-		details := findOrAdd(&status.Details, api.ConditionDetails{Message: message}, isSame)
+		details := model.FindOrAdd(&status.Details, api.ConditionDetails{Message: message}, isSame)
 		details.Types = append(details.Types, c.Type)
 
 		message = admin.Shorten(message, maxMessage-len(api.DetailsMarker)) + api.DetailsMarker

@@ -1,10 +1,6 @@
-package plan
+package model
 
-import (
-	"fmt"
-
-	api "raftsman.dev/api/v1beta1"
-)
+import "fmt"
 
 // The operator manages members of its own minor version and of the previous minor version. It no longer knows which
 // flags, requests and files an older member accepts, so any change could stop such a member. For the operator 0.4.0:
@@ -18,13 +14,13 @@ import (
 
 // TooOld explains why the cluster is too old for this operator, or returns "" if it is not.
 func TooOld(want Spec, seen Observation) string {
-	if current := seen.clusterVersion(); current != "" && !want.isTooOld(current+".0") {
+	if current := seen.ClusterVersion(); current != "" && !want.isTooOld(current+".0") {
 		return ""
 	}
 
 	for _, p := range seen.Pods {
 		release := seen.knownRelease(p.Image, "")
-		if p.joined() && (seen.isMember(p) || seen.Persisted.ClusterID == "") {
+		if p.Joined() && (seen.IsMember(p) || seen.Persisted.ClusterID == "") {
 			release = p.Report.Version
 		}
 		if want.isTooOld(release) {
@@ -49,7 +45,7 @@ func TooOld(want Spec, seen Observation) string {
 // isTooOld reports whether a release is more than one minor version behind the operator. It returns false if either
 // version is unknown.
 func (s Spec) isTooOld(release string) bool {
-	own, other := minorOf(s.OperatorVersion), minorOf(release)
+	own, other := MinorOf(s.OperatorVersion), MinorOf(release)
 	return own != nil && other != nil && other.LessThan(own) && !follows(own, other)
 }
 
@@ -59,16 +55,4 @@ func (o Observation) knownRelease(image, fallback string) string {
 		return o.Persisted.Version
 	}
 	return fallback
-}
-
-// tooOld is the rule that leaves a cluster untouched if it is too old for this operator.
-func tooOld(want Spec, seen Observation) (Step, bool) {
-	why := TooOld(want, seen)
-	return Step{
-		Action:  None{},
-		Reason:  api.ReasonUnsupportedUpgradePath,
-		Stalled: api.ReasonUnsupportedUpgradePath,
-		Refusal: why,
-		Message: why,
-	}, why != ""
 }

@@ -1,4 +1,4 @@
-package plan
+package model
 
 import (
 	"slices"
@@ -9,7 +9,7 @@ import (
 )
 
 // If spec.storage.maxSize is set, the operator grows the volumes automatically when they fill up. This file computes
-// the sizes, and the rules in volumes.go apply them.
+// the sizes, and the rules in plan/volumes.go apply them.
 
 // growthUnit is the unit to which grown sizes are rounded up. Most storage systems allocate whole GiB.
 const growthUnit = 1 << 30
@@ -26,28 +26,28 @@ const growthUnit = 1 << 30
 func (o Observation) NeededStorage(want Spec) resource.Quantity {
 	var needed resource.Quantity
 	for _, c := range o.Claims {
-		if !want.isDesired(c.Pod) || c.Terminating || c.Empty {
+		if !want.IsDesired(c.Pod) || c.Terminating || c.Empty {
 			continue
 		}
-		needed = larger(needed, c.Size)
+		needed = Larger(needed, c.Size)
 
-		p, _ := o.pod(c.Pod)
+		p, _ := o.Pod(c.Pod)
 		expanding := c.Capacity.Cmp(c.Size) < 0
-		if !expanding && o.isMember(p) && p.Report.Disk != nil {
-			needed = larger(needed, grownSize(p.Report.Disk, want.MaxStorage))
+		if !expanding && o.IsMember(p) && p.Report.Disk != nil {
+			needed = Larger(needed, grownSize(p.Report.Disk, want.MaxStorage))
 		}
 	}
 
 	// The size of a restore is unknown in advance, and each attempt starts from the beginning. Doubling the size keeps
 	// the number of attempts low.
 	if o.Job != nil && !o.Job.Succeeded {
-		needed = larger(needed, inGrowthUnits(2*o.Job.FullVolumeBytes))
+		needed = Larger(needed, inGrowthUnits(2*o.Job.FullVolumeBytes))
 	}
 
 	if needed.Cmp(want.MaxStorage) > 0 {
 		needed = want.MaxStorage
 	}
-	return larger(larger(want.Storage, needed), o.commonSize(want))
+	return Larger(Larger(want.Storage, needed), o.commonSize(want))
 }
 
 // commonSize returns the smallest size that any volume in use has requested or received. The data may fill that size,
@@ -57,8 +57,8 @@ func (o Observation) NeededStorage(want Spec) resource.Quantity {
 // 2Gi, 2Gi and 1Gi, or the storage cannot provide 2Gi, setting storage.size back to 1Gi ends the expansion.
 func (o Observation) commonSize(want Spec) resource.Quantity {
 	var sizes []resource.Quantity
-	for _, c := range o.claimsInUse(want) {
-		if o.mayHoldData(c) {
+	for _, c := range o.ClaimsInUse(want) {
+		if o.MayHoldData(c) {
 			sizes = append(sizes, c.Size, c.Capacity)
 		}
 	}
@@ -68,25 +68,10 @@ func (o Observation) commonSize(want Spec) resource.Quantity {
 	return slices.MinFunc(sizes, func(a, b resource.Quantity) int { return a.Cmp(b) })
 }
 
-// templateSize returns the volume size for the claim template of a new StatefulSet. A new member's volume must hold the
-// other members' data, even if their volumes have grown beyond the size in the spec.
-//
-// The operator recreates a StatefulSet whose template size is below want.Storage or above templateSize. That cannot
-// loop, because the result lies in this range, and stays the same when the StatefulSet is recreated.
-func (o Observation) templateSize(want Spec) resource.Quantity {
-	size := want.Storage
-	for _, c := range o.Claims {
-		if o.mayHoldData(c) { // including a member that is about to leave, which may have the only copy
-			size = larger(size, c.Size)
-		}
-	}
-	return size
-}
-
-// mayHoldData reports whether claim c may hold the cluster's data, so that its size matters for new volumes. A deleted
+// MayHoldData reports whether claim c may hold the cluster's data, so that its size matters for new volumes. A deleted
 // claim keeps its data until its Pod ends. Before the cluster is initialized, however, that data belongs to an earlier
 // cluster of the same name.
-func (o Observation) mayHoldData(c Claim) bool {
+func (o Observation) MayHoldData(c Claim) bool {
 	return !c.Empty && (!c.Terminating || o.Persisted.Initialized)
 }
 
@@ -109,17 +94,10 @@ func inGrowthUnits(bytes int64) resource.Quantity {
 	return *resource.NewQuantity(units*growthUnit, resource.BinarySI)
 }
 
-// larger returns the larger of two sizes, and the first if they are equal.
-func larger(a, b resource.Quantity) resource.Quantity {
+// Larger returns the larger of two sizes, and the first if they are equal.
+func Larger(a, b resource.Quantity) resource.Quantity {
 	if b.Cmp(a) > 0 {
 		return b
 	}
 	return a
-}
-
-// dataSize returns the value for status.dataSize. It is rounded up, so that the status does not change with every
-// client write.
-func dataSize(bytes int64) *resource.Quantity {
-	const unit = 64 << 20
-	return resource.NewQuantity((bytes+unit-1)/unit*unit, resource.BinarySI)
 }

@@ -1,11 +1,11 @@
-package plan
+package model
 
 import (
 	"fmt"
 	"strings"
 )
 
-// String returns the step as one line for the golden files and for test failures.
+// String returns the step as one line for the planner's golden files and for test failures.
 func (s Step) String() string {
 	var b strings.Builder
 	b.WriteString(s.Kind())
@@ -19,7 +19,7 @@ func (s Step) String() string {
 	case PatchStatus:
 		b.WriteString(a.describe())
 	case ChangeMembership:
-		b.WriteString(a.describe())
+		b.WriteString(a.Describe())
 	case TransferLeadership:
 		fmt.Fprintf(&b, " leader=%s to=%s", a.Leader.Name, a.To.Name)
 	case DeletePod:
@@ -86,8 +86,8 @@ func (p PatchStatus) describe() string {
 	return b.String()
 }
 
-// describe lists the changes with a prefix for each: + adds a learner, ^ promotes a learner and - removes a member.
-func (c ChangeMembership) describe() string {
+// Describe lists the changes with a prefix for each: + adds a learner, ^ promotes a learner and - removes a member.
+func (c ChangeMembership) Describe() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, " leader=%s index=%d", c.Leader.Name, c.Index)
 	for _, m := range c.Add {

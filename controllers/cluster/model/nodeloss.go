@@ -1,4 +1,4 @@
-package plan
+package model
 
 import "time"
 
@@ -63,20 +63,14 @@ func (o Observation) isOnlyMissingMember(p Pod) bool {
 		return false
 	}
 
-	for _, member := range leader.membership().Members {
-		answers := member.ID == leader.Report.MemberID || progress(leader, member.ID).Active
+	for _, member := range leader.Membership().Members {
+		answers := member.ID == leader.Report.MemberID || Progress(leader, member.ID).Active
 		if member.Name == p.Name && answers {
 			return false
 		}
-		if member.Name != p.Name && isVoter(member) && !answers {
+		if member.Name != p.Name && IsVoter(member) && !answers {
 			return false
 		}
 	}
 	return true
-}
-
-// nodeLossExpired reports whether the member in p does not respond, and the operator has waited for its node as long as
-// the spec allows.
-func (s Spec) nodeLossExpired(p Pod) bool {
-	return s.ReplaceAfterNodeLoss > 0 && p.AwaitedFor >= s.ReplaceAfterNodeLoss && p.Report == nil
 }

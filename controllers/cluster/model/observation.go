@@ -1,4 +1,4 @@
-package plan
+package model
 
 import (
 	"cmp"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
@@ -101,8 +102,8 @@ func (s Spec) Pod(ordinal int32) string { return s.Name + "-" + strconv.Itoa(int
 // Compare orders two member names by ordinal.
 func (s Spec) Compare(a, b string) int { return cmp.Compare(s.Ordinal(a), s.Ordinal(b)) }
 
-// isDesired reports whether name is the name of one of the Replicas members that the spec asks for.
-func (s Spec) isDesired(name string) bool {
+// IsDesired reports whether name is the name of one of the Replicas members that the spec asks for.
+func (s Spec) IsDesired(name string) bool {
 	n := s.Ordinal(name)
 	return n >= 0 && n < s.Replicas
 }
@@ -206,8 +207,8 @@ type PersistedState struct {
 	AbandonedClusters []string
 }
 
-// stoppedForJob reports whether a restore or a recovery is in progress, and therefore controls which Pods run.
-func (p PersistedState) stoppedForJob() bool {
+// StoppedForJob reports whether a restore or a recovery is in progress, and therefore controls which Pods run.
+func (p PersistedState) StoppedForJob() bool {
 	return p.Restore.InProgress() || p.InPlace.InProgress() || p.Recovery.InProgress()
 }
 
@@ -359,34 +360,34 @@ type Claim struct {
 // and the new configuration.
 type Membership admin.Membership
 
-// membership returns the configuration that the Pod's member uses, or nil if it has none. p.Report must not be nil.
-func (p Pod) membership() *Membership { return (*Membership)(p.Report.Membership) }
+// Membership returns the configuration that the Pod's member uses, or nil if it has none. p.Report must not be nil.
+func (p Pod) Membership() *Membership { return (*Membership)(p.Report.Membership) }
 
-// isVoter reports whether e votes in the new configuration.
-func isVoter(e admin.Member) bool {
+// IsVoter reports whether e votes in the new configuration.
+func IsVoter(e admin.Member) bool {
 	return e.Suffrage == admin.SuffrageVoter || e.Suffrage == admin.SuffrageIncoming
 }
 
 // Voters returns the IDs of the voters in the new configuration.
 func (m *Membership) Voters() []string {
-	return m.ids(isVoter)
+	return m.IDs(IsVoter)
 }
 
 // OldVoters returns the IDs of the voters in the old configuration. Outside a joint consensus change, the result equals
 // Voters.
 func (m *Membership) OldVoters() []string {
-	return m.ids(func(e admin.Member) bool {
+	return m.IDs(func(e admin.Member) bool {
 		return e.Suffrage == admin.SuffrageVoter || e.Suffrage == admin.SuffrageOutgoing
 	})
 }
 
 // Learners returns the IDs of the members that receive the log but do not vote.
 func (m *Membership) Learners() []string {
-	return m.ids(func(e admin.Member) bool { return e.Suffrage == admin.SuffrageLearner })
+	return m.IDs(func(e admin.Member) bool { return e.Suffrage == admin.SuffrageLearner })
 }
 
-// ids returns the IDs of the members for which the function which returns true.
-func (m *Membership) ids(which func(admin.Member) bool) []string {
+// IDs returns the IDs of the members for which the function which returns true.
+func (m *Membership) IDs(which func(admin.Member) bool) []string {
 	var ids []string
 	for _, e := range m.Members {
 		if which(e) {
@@ -396,8 +397,8 @@ func (m *Membership) ids(which func(admin.Member) bool) []string {
 	return ids
 }
 
-// names returns the names of the members with the given IDs, separated by commas and without duplicates.
-func (m *Membership) names(ids []string) string {
+// Names returns the names of the members with the given IDs, separated by commas and without duplicates.
+func (m *Membership) Names(ids []string) string {
 	var names []string
 	for _, id := range ids {
 		if e, _ := m.Find(id); !slices.Contains(names, e.Name) {
@@ -407,36 +408,37 @@ func (m *Membership) names(ids []string) string {
 	return strings.Join(names, ", ")
 }
 
-// requiredPods returns the number of replicas that the StatefulSet needs so that every member has a Pod.
-func (m *Membership) requiredPods(want Spec) (n int32) {
+// RequiredPods returns the number of replicas that the StatefulSet needs so that every member has a Pod.
+func (m *Membership) RequiredPods(want Spec) (n int32) {
 	for _, e := range m.Members {
 		n = max(n, want.Ordinal(e.Name)+1)
 	}
 	return n
 }
 
-// has reports whether the membership includes the given ID.
-func (m *Membership) has(id string) bool {
+// Has reports whether the membership includes the given ID.
+func (m *Membership) Has(id string) bool {
 	_, ok := m.Find(id)
 	return ok
 }
 
 // Find returns the member with the given ID.
 func (m *Membership) Find(id string) (admin.Member, bool) {
-	return find(m.Members, func(e admin.Member) bool { return e.ID == id })
+	return Find(m.Members, func(e admin.Member) bool { return e.ID == id })
 }
 
-// pod returns the named Pod.
-func (o Observation) pod(name string) (Pod, bool) {
-	return find(o.Pods, func(p Pod) bool { return p.Name == name })
+// Pod returns the named Pod.
+func (o Observation) Pod(name string) (Pod, bool) {
+	return Find(o.Pods, func(p Pod) bool { return p.Name == name })
 }
 
-// claim returns the claim of the named Pod.
-func (o Observation) claim(pod string) (Claim, bool) {
-	return find(o.Claims, func(c Claim) bool { return c.Pod == pod })
+// Claim returns the claim of the named Pod.
+func (o Observation) Claim(pod string) (Claim, bool) {
+	return Find(o.Claims, func(c Claim) bool { return c.Pod == pod })
 }
 
-func find[T any](list []T, is func(T) bool) (found T, ok bool) {
+// Find returns the first element of list for which is returns true.
+func Find[T any](list []T, is func(T) bool) (found T, ok bool) {
 	i := slices.IndexFunc(list, is)
 	if i < 0 {
 		return found, false
@@ -444,14 +446,14 @@ func find[T any](list []T, is func(T) bool) (found T, ok bool) {
 	return list[i], true
 }
 
-// podOfMember returns the Pod whose member reports the given ID.
-func (o Observation) podOfMember(id string) (Pod, bool) {
-	return find(o.Pods, func(p Pod) bool { return p.Report != nil && p.Report.MemberID == id })
+// PodOfMember returns the Pod whose member reports the given ID.
+func (o Observation) PodOfMember(id string) (Pod, bool) {
+	return Find(o.Pods, func(p Pod) bool { return p.Report != nil && p.Report.MemberID == id })
 }
 
-// isMember reports whether the member in p has joined the cluster whose ID is in the status.
-func (o Observation) isMember(p Pod) bool {
-	return p.joined() && o.Persisted.ClusterID != "" && p.Report.ClusterID == o.Persisted.ClusterID
+// IsMember reports whether the member in p has joined the cluster whose ID is in the status.
+func (o Observation) IsMember(p Pod) bool {
+	return p.Joined() && o.Persisted.ClusterID != "" && p.Report.ClusterID == o.Persisted.ClusterID
 }
 
 // observedMembers converts the Pods into the input from which package admin determines the leader and the quorum state.
@@ -459,7 +461,7 @@ func (o Observation) observedMembers() admin.Observation {
 	members := make([]admin.ObservedMember, len(o.Pods))
 	for i := range o.Pods {
 		p := &o.Pods[i]
-		members[i] = admin.ObservedMember{Name: p.Name, Probe: p.probe()}
+		members[i] = admin.ObservedMember{Name: p.Name, Probe: p.Probe()}
 		if o.Persisted.ClusterID != "" { // until then, a report may come from any cluster
 			members[i].Report = p.Report
 		}
@@ -467,11 +469,11 @@ func (o Observation) observedMembers() admin.Observation {
 	return admin.Observation{ClusterID: o.Persisted.ClusterID, Members: members, Complete: true}
 }
 
-// isSteady reports whether the Pod is ready, and not only between two crashes of a sidecar.
-func (p Pod) isSteady() bool { return p.Ready && !p.SidecarFailing }
+// IsSteady reports whether the Pod is ready, and not only between two crashes of a sidecar.
+func (p Pod) IsSteady() bool { return p.Ready && !p.SidecarFailing }
 
-// probe summarizes what Kubernetes reports about the Pod's member.
-func (p Pod) probe() admin.Probe {
+// Probe summarizes what Kubernetes reports about the Pod's member.
+func (p Pod) Probe() admin.Probe {
 	switch {
 	case !p.Running || p.NodeNotReady:
 		return admin.ProbeStopped
@@ -483,13 +485,13 @@ func (p Pod) probe() admin.Probe {
 	return admin.ProbeNotReady
 }
 
-// verdict returns whether the cluster's quorum is present, lost or unknown.
-func (o Observation) verdict() admin.Verdict { return o.observedMembers().Verdict() }
+// Verdict returns whether the cluster's quorum is present, lost or unknown.
+func (o Observation) Verdict() admin.Verdict { return o.observedMembers().Verdict() }
 
 // Leader returns the Pod whose member reports that it is the leader and has just reached a quorum.
 func (o Observation) Leader() (Pod, bool) {
 	leader := o.observedMembers().Leader()
-	return find(o.Pods, func(p Pod) bool { return leader != nil && p.Report == leader })
+	return Find(o.Pods, func(p Pod) bool { return leader != nil && p.Report == leader })
 }
 
 // Membership returns the leader's membership or, without a leader, the newest membership that any member of the cluster
@@ -498,7 +500,7 @@ func (o Observation) Membership() *Membership { return (*Membership)(o.observedM
 
 // Available reports whether a quorum has just answered a linearizable read. If it returns false, the cluster may still
 // have a quorum.
-func (o Observation) Available() bool { return o.verdict().Quorum == admin.QuorumPresent }
+func (o Observation) Available() bool { return o.Verdict().Quorum == admin.QuorumPresent }
 
 // Counts are the numbers in the status that change when an operation makes progress.
 //
@@ -506,9 +508,9 @@ func (o Observation) Available() bool { return o.verdict().Quorum == admin.Quoru
 // repeatedly would look like progress.
 type Counts struct{ OutdatedPods, Voters, Learners int32 }
 
-// counts returns the current Counts. Voters is 0 if no member reports a membership.
-func (o Observation) counts() Counts {
-	c := Counts{OutdatedPods: int32(len(o.Pods)) - o.updatedPods()}
+// Counts returns the current Counts. Voters is 0 if no member reports a membership.
+func (o Observation) Counts() Counts {
+	c := Counts{OutdatedPods: int32(len(o.Pods)) - o.UpdatedPods()}
 	if m := o.Membership(); m != nil {
 		c.Voters = int32(len(m.Voters()))
 		c.Learners = int32(len(m.Learners()))
@@ -516,22 +518,66 @@ func (o Observation) counts() Counts {
 	return c
 }
 
-// hasProgressed reports whether a Pod was updated or the membership has changed since the status was written. It does
+// HasProgressed reports whether a Pod was updated or the membership has changed since the status was written. It does
 // not count as progress if the members of an initialized cluster merely stop or resume responding.
-func (o Observation) hasProgressed() bool {
-	before, now := o.Persisted.Counts, o.counts()
+func (o Observation) HasProgressed() bool {
+	before, now := o.Persisted.Counts, o.Counts()
 	wasKnown := before.Voters > 0 || !o.Persisted.Initialized
 	isKnown := now.Voters > 0 && o.StatefulSet != nil && o.StatefulSet.Revision != ""
 	return wasKnown && isKnown && now != before
 }
 
-// updatedPods returns the number of Pods with the newest revision.
-func (o Observation) updatedPods() int32 {
+// UpdatedPods returns the number of Pods with the newest revision.
+func (o Observation) UpdatedPods() int32 {
 	var n int32
 	for _, p := range o.Pods {
-		if o.StatefulSet != nil && o.StatefulSet.Revision != "" && !o.outdated(p) {
+		if o.StatefulSet != nil && o.StatefulSet.Revision != "" && !o.IsOutdated(p) {
 			n++
 		}
 	}
 	return n
 }
+
+// FindOrAdd returns a pointer to the first element of list for which is returns true. If there is none, it first
+// appends added.
+func FindOrAdd[T any](list *[]T, added T, is func(T) bool) *T {
+	i := slices.IndexFunc(*list, is)
+	if i < 0 {
+		i = len(*list)
+		*list = append(*list, added)
+	}
+	return &(*list)[i]
+}
+
+// Joined reports whether the Pod's member responds, belongs to some cluster and has usable data.
+func (p Pod) Joined() bool { return p.Report != nil && p.Report.State == admin.StateJoined }
+
+// DefaultDeadline is how long an operation may make no progress before the cluster is reported as stalled, unless the
+// spec sets another deadline. The operator keeps trying after the deadline.
+const DefaultDeadline = 10 * time.Minute
+
+// CreationRetry decides whether to make the StatefulSet controller retry a rejected Pod creation, for example after a
+// quota was raised. On its own, the controller waits up to 17 minutes, but any change to the StatefulSet makes it retry
+// at once. If due is true, the caller therefore writes at to the annotation api.AnnotationCreationRetriedAt. at is the
+// current minute, so a retry is due at most once a minute.
+func CreationRetry(seen Observation, now time.Time) (at string, due bool) {
+	if len(seen.Blocked) == 0 {
+		return "", false
+	}
+
+	// A blocked Pod that exists was not rejected. It is stuck for another reason, such as scheduling.
+	_, exists := seen.Pod(seen.Blocked[0].Name)
+	at = now.UTC().Truncate(time.Minute).Format(time.RFC3339)
+	if exists || seen.StatefulSet.Terminating {
+		return at, false
+	}
+	return at, seen.StatefulSet.CreationRetriedAt != at
+}
+
+// IsOutdated reports whether p was created from an older template than the StatefulSet's current template.
+func (o Observation) IsOutdated(p Pod) bool {
+	return o.StatefulSet != nil && o.StatefulSet.Revision != "" && p.Revision != o.StatefulSet.Revision
+}
+
+// StatusTime truncates t to whole seconds, as the API server does, so that an unchanged status compares equal.
+func StatusTime(t time.Time) metav1.Time { return metav1.NewTime(t.Truncate(time.Second)) }

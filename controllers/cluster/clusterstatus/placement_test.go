@@ -1,4 +1,4 @@
-package plan
+package clusterstatus
 
 import (
 	"fmt"
@@ -7,6 +7,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/model"
 )
 
 // The status warns if the failure of one node or one zone would cause quorum loss. Learners do not count.
@@ -33,15 +34,15 @@ func TestConcentrationOfVotersIsReported(t *testing.T) {
 
 	for _, test := range tests {
 		// Every case also has a learner on node a, which would tip the balance if it were counted.
-		learner := Pod{Node: "a", Zone: "x", Report: &admin.Status{MemberID: "learner"}}
-		seen := Observation{Zones: test.zones, Pods: []Pod{learner}}
+		learner := model.Pod{Node: "a", Zone: "x", Report: &admin.Status{MemberID: "learner"}}
+		seen := model.Observation{Zones: test.zones, Pods: []model.Pod{learner}}
 
 		var voters []string
 		for i, place := range strings.Fields(test.places) {
 			node, zone, _ := strings.Cut(place, "/")
 			voters = append(voters, fmt.Sprint(i))
 			report := &admin.Status{MemberID: voters[i]}
-			seen.Pods = append(seen.Pods, Pod{Name: voters[i], Node: node, Zone: zone, Report: report})
+			seen.Pods = append(seen.Pods, model.Pod{Name: voters[i], Node: node, Zone: zone, Report: report})
 		}
 
 		if got, message := describeConcentration(seen, voters); got != test.want {

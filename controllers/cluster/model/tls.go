@@ -1,10 +1,8 @@
-package plan
+package model
 
 import (
 	"slices"
 	"strings"
-
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
@@ -69,21 +67,4 @@ func (t *TLS) Refuse(problem string) {
 // PolicyOutdated reports whether the NetworkPolicy still has to be applied or deleted.
 func (o Observation) PolicyOutdated() bool {
 	return slices.ContainsFunc(o.Outdated, func(object OutdatedObject) bool { return object.Kind == "NetworkPolicy" })
-}
-
-// encryption computes the Encrypted condition.
-func encryption(seen Observation) (is metav1.ConditionStatus, reason, message string) {
-	status, published := seen.TLS.Status, seen.TLS.PublishedClients
-	if status.Clients == "" {
-		return metav1.ConditionUnknown, api.ReasonUpdatingTLS, "not all members have reported their TLS settings"
-	}
-
-	// Once a laxer mode is in the members' Secret, a member may accept plain text before it has reported that.
-	leavingRequire := published != "" && published != api.TLSRequire
-	if status.Clients != api.TLSRequire || leavingRequire {
-		message = "members use TLS, but clients may connect in plain text: give certificates to any clients that " +
-			"status.tls.plainTextClients lists, and then set spec.tls.clients to Require"
-		return metav1.ConditionFalse, api.ReasonPlainTextAllowed, message
-	}
-	return metav1.ConditionTrue, api.ReasonTLSRequired, "all ports require TLS"
 }
