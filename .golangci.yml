@@ -20,6 +20,7 @@ linters:
   default: none
   enable:
     - errorlint
+    - exhaustive
     - forbidigo
     - godox
     - govet
@@ -30,6 +31,30 @@ linters:
     - unused
 
   settings:
+    # A switch on an enum type lists all its values, or has a default.
+    exhaustive:
+      default-signifies-exhaustive: true
+      ignore-types:
+        # The types of other modules, that is, all whose paths do not begin like raftsman.dev.
+        - ^([^r]|r[^a])
+        # These types have switches that list only the values that they act on. Do not add to them.
+        - /admin\.(Cause|EventKind|Quorum|State)$
+        - /auth\.Op$
+        - /certs\.Port$
+        - /command\.(CompareResult|SortTarget)$
+        - /hostile\.(damage|manner)$
+        - /integration\.(faultKind|faultTarget)$
+        - /intercept\.callers$
+        - /kv\.LossKind$
+        - /model\.NodeProblem$
+        - /output\.Format$
+        - /page\.(level|ProcessState)$
+        - /plan\.(impairment|jobOutcome)$
+        - /quorum\.Outcome$
+        - /raft\.(EntryKind|Mode|Refusal|Report|Role|Verdict)$
+        - /scenarios\.kind$
+        - /v1beta1\.(OperationType|Phase)$
+
     forbidigo:
       analyze-types: true
       forbid:
