@@ -328,11 +328,20 @@ func (r *Role) revoke(p Permission) error {
 	return nil
 }
 
-// setPermissions replaces the role's permissions with all, which may differ from them only in the range changed.
+// setPermissions replaces the role's permissions with all, which may differ from them only in the range changed. It
+// updates only that part of the spans. Building them again would copy and sort the keys of every permission, which for
+// a large role takes several times as long as storing the change.
 func (r *Role) setPermissions(all []Permission, changed Range) {
+	var overlapping []Permission
+	for _, p := range all {
+		if p.overlaps(changed) {
+			overlapping = append(overlapping, p)
+		}
+	}
+
 	r.Permissions = all
-	r.readable = r.readable.update(all, Read, changed)
-	r.writable = r.writable.update(all, Write, changed)
+	r.readable = r.readable.replace(changed, spansOf(overlapping, Read))
+	r.writable = r.writable.replace(changed, spansOf(overlapping, Write))
 }
 
 // deleteRoles deletes roles and revokes them from all users.

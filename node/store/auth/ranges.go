@@ -95,34 +95,24 @@ func spansOf(all []Permission, access Access) spans {
 	return unionOf(ranges)
 }
 
-// update returns spansOf(all, access), given that s is the result for permissions that differ from all only in the
-// range changed. It cuts that range out of s, and adds the permissions that overlap it. For example, after [c,e) was
-// revoked:
+// replace cuts the range changed out of s, and adds the spans of the permissions that overlap it. Those spans may
+// extend beyond the range only where s already has keys. For example, after [c,e) was revoked:
 //
 //	s                 [a,b)  [bb,        g)  [x,z)
 //	cut                      [bb,c)   [e,g)
-//	overlapping                     [d,f)
+//	added                           [d,f)
 //	result            [a,b)  [bb,c) [d,  g)  [x,z)
-//
-// Building all spans again would allocate and sort the keys of every permission, which for a large role takes several
-// times as long as storing the change.
-func (s spans) update(all []Permission, access Access, changed Range) spans {
+func (s spans) replace(changed Range, added spans) spans {
 	// s[first:end] are the spans that overlap or touch the changed range.
 	first := sort.Search(len(s), func(i int) bool { return reaches(s[i].Hi, changed.Lo) })
 	end := sort.Search(len(s), func(i int) bool { return !reaches(changed.Hi, s[i].Lo) })
 
-	var ranges []Range
+	ranges := slices.Clone(added)
 	if first < end && !reaches(s[first].Lo, changed.Lo) {
 		ranges = append(ranges, Range{Lo: s[first].Lo, Hi: changed.Lo})
 	}
 	if first < end && !reaches(changed.Hi, s[end-1].Hi) {
 		ranges = append(ranges, Range{Lo: changed.Hi, Hi: s[end-1].Hi})
-	}
-
-	for _, p := range all {
-		if p.Access&access != 0 && p.overlaps(changed) {
-			ranges = append(ranges, p.span())
-		}
 	}
 	return slices.Concat(s[:first], unionOf(ranges), s[end:])
 }
