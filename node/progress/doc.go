@@ -1,3 +1,3 @@
-// Package progress shows the progress of long operations, with the rate and the remaining time. On a terminal, it
-// redraws a bar in the last line. Otherwise, such as in a Pod's log, it prints a plain line every five seconds.
+// Package progress shows the progress of long operations, with the rate and the remaining time. It prints a plain line
+// every five seconds, which suits a terminal as well as a Pod's log.
 package progress

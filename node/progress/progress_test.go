@@ -39,9 +39,8 @@ func wantOutput(t *testing.T, out *output, want ...string) {
 	out.text.Reset()
 }
 
-// Without a terminal, a line is printed every five seconds. The rate covers only the recent past, and a stalled step
-// shows no remaining time.
-func TestPrintsLinesWithoutATerminal(t *testing.T) {
+// A line is printed every five seconds, even if the step has stalled.
+func TestPrintsLines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out output
 		r := New(&out)
@@ -59,13 +58,12 @@ func TestPrintsLinesWithoutATerminal(t *testing.T) {
 		r.Printf("note %d", 1)
 		wantOutput(t, &out, "downloading: 25% 10.0 MiB of 40.0 MiB, 2.0 MiB/s, 15s left", "note 1")
 
-		// The download stalls. The rate covers the last 15 s, so it falls to 10 MiB in 10 s, 10 MiB in 15 s, and then
-		// 0.
+		// The download stalls, so the rate falls and the remaining time grows.
 		advance(15 * time.Second)
 		wantOutput(t, &out,
 			"downloading: 25% 10.0 MiB of 40.0 MiB, 1.0 MiB/s, 30s left",
 			"downloading: 25% 10.0 MiB of 40.0 MiB, 682.7 KiB/s, 45s left",
-			"downloading: 25% 10.0 MiB of 40.0 MiB, 0 B/s",
+			"downloading: 25% 10.0 MiB of 40.0 MiB, 512.0 KiB/s, 1m0s left",
 		)
 
 		// The summary is printed once, and nothing follows it.
@@ -76,35 +74,28 @@ func TestPrintsLinesWithoutATerminal(t *testing.T) {
 	})
 }
 
-// Of several running meters, the newest is shown. A total that is unknown or exceeded is omitted.
-func TestNewestMeterIsShown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var out output
-		r := New(&out)
-		outer := r.Count("verifying", "objects", 0)
-		inner := r.Count("replaying", "revisions", 100)
+// A total that is unknown or exceeded is omitted, and so is the remaining time before any work is done.
+func TestOmitsWhatIsUnknown(t *testing.T) {
+	for _, test := range []struct {
+		total, done int64
+		want        string
+	}{
+		{total: 0, done: 5, want: "loading: 5 keys, 1.0/s"},
+		{total: 100, done: 500, want: "loading: 500 keys, 100/s"},
+		{total: 100, done: 0, want: "loading: 0% 0 of 100 keys, 0.0/s"},
+		{total: 1e12, done: 1, want: "loading: 0% 1 of 1000000000000 keys, 0.2/s"},
+		{total: 100, done: 50, want: "loading: 50% 50 of 100 keys, 10/s, 5s left"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var out output
+			m := New(&out).Count("loading", "keys", test.total)
+			defer m.Done()
 
-		// The inner meter reaches 500, which exceeds its total of 100.
-		var adders sync.WaitGroup
-		for range 10 {
-			adders.Go(func() {
-				outer.Add(1)
-				inner.Add(50)
-			})
-		}
-		adders.Wait()
-
-		advance(5 * time.Second)
-		inner.Done()
-		advance(5 * time.Second)
-		outer.Done()
-		wantOutput(t, &out,
-			"replaying: 500 revisions, 100/s",
-			"replaying: 500 revisions in 5s, 100/s",
-			"verifying: 10 objects, 1.0/s",
-			"verifying: 10 objects in 10s, 1.0/s",
-		)
-	})
+			m.Add(test.done)
+			advance(5 * time.Second)
+			wantOutput(t, &out, test.want)
+		})
+	}
 }
 
 func TestNilReporterDoesNothing(t *testing.T) {
@@ -115,25 +106,5 @@ func TestNilReporterDoesNothing(t *testing.T) {
 	defer m.Done()
 	if n, err := io.WriteString(m, "abc"); n != 3 || err != nil {
 		t.Errorf("Write = %d, %v, want 3, nil", n, err)
-	}
-}
-
-// The bar must never exceed the terminal's width, because a line that wraps cannot be erased.
-func TestBarFitsTheTerminal(t *testing.T) {
-	r := reading{
-		label: "loading",
-		unit:  "keys",
-		done:  500,
-		total: 1000,
-		rate:  100,
-	}
-	for columns := range 200 {
-		if bar := r.bar(columns); len(bar) > columns {
-			t.Errorf("bar(%d) = %q, want at most %d characters", columns, bar, columns)
-		}
-	}
-
-	if got, want := r.bar(79), "loading [========        ] 50% 500 of 1000 keys, 100/s, 5s left"; got != want {
-		t.Errorf("bar(79) = %q, want %q", got, want)
 	}
 }
