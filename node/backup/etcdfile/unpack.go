@@ -4,6 +4,7 @@ import (
 	"archive/zip"
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -18,63 +19,57 @@ import (
 	"raftsman.dev/node/progress"
 )
 
-// maxLayers limits the nesting of compression formats, because a crafted archive can contain itself.
-const maxLayers = 3
+// signatureBytes is the size of the magic numbers of the compression formats and of a database.
+const signatureBytes = 4
 
 // packing is a file's compression format, as detected from its first bytes.
 type packing int
 
 const (
-	packingUnknown packing = iota
-	packingNone            // an uncompressed database
+	packingNone packing = iota
 	packingZip
 	packingGzip
 	packingZstd
 )
 
-// Unpack extracts the snapshot from a zip, gzip or zstd file, and returns the snapshot's path. It detects these formats
-// by their content, and handles up to three nested layers. A zip file may contain other files in addition to a single
-// snapshot.
+// Unpack extracts the snapshot from a zip, gzip or zstd file, and returns the snapshot's path. A zip file may contain
+// other files in addition to a single snapshot, as the files of RKE and of the macOS Finder do.
 //
 // Unpack writes the snapshot to a new file in the existing directory scratch, and leaves nothing there if it fails. For
 // a file in any other format, it returns path unchanged.
 //
 // The error wraps ErrInvalid if the file is damaged or does not contain exactly one snapshot, and syscall.ENOSPC if
 // scratch is too small. Other errors come from ctx or the file system.
-func Unpack(ctx context.Context, path, scratch string, report *progress.Reporter) (plain string, err error) {
-	format, err := packingOfFile(path)
+func Unpack(ctx context.Context, path, scratch string, report *progress.Reporter) (plain string, _ error) {
+	file, err := os.Open(path)
 	if err != nil {
 		return "", fmt.Errorf("snapshot %s: %w", path, err)
 	}
-	if format == packingNone || format == packingUnknown {
+	defer file.Close()
+
+	format := packingOf(bufio.NewReader(file))
+	if format == packingNone {
 		return path, nil
 	}
 
-	u := unpacker{ctx: ctx, scratch: scratch, report: report}
-	plain, err = u.unpack(path, format, maxLayers)
+	out, err := os.CreateTemp(scratch, "unpacked-")
 	if err != nil {
 		return "", fmt.Errorf("unpack snapshot %s: %w", path, err)
 	}
-	return plain, nil
-}
-
-func packingOfFile(path string) (packing, error) {
-	file, err := os.Open(path)
-	if err != nil {
-		return 0, err
+	if err := errors.Join(classify(ctx, extract(ctx, file, format, out, report)), out.Close()); err != nil {
+		_ = os.Remove(out.Name()) // if this fails, the caller removes scratch later
+		return "", fmt.Errorf("unpack snapshot %s: %w", path, err)
 	}
-	defer file.Close()
-	return packingOf(bufio.NewReader(file)), nil
+	return out.Name(), nil
 }
 
-// packingOf detects the stream's format without consuming any bytes. It returns packingUnknown if the stream cannot be
+// packingOf detects the stream's format without consuming any bytes. It returns packingNone if the stream cannot be
 // read.
 func packingOf(stream *bufio.Reader) packing {
-	const magicBytes = 4
-	head, _ := stream.Peek(headerBytes + magicBytes) // the next read reports the error
+	head, _ := stream.Peek(signatureBytes) // the next read reports the error
 
 	// A zstd file may start with a skippable metadata frame, which has one of 16 magic numbers.
-	zstdMetadata := len(head) >= magicBytes && binary.LittleEndian.Uint32(head)&^0xf == 0x184D2A50
+	zstdMetadata := len(head) == signatureBytes && binary.LittleEndian.Uint32(head)&^0xf == 0x184D2A50
 	switch {
 	case bytes.HasPrefix(head, []byte("PK\x03\x04")):
 		return packingZip
@@ -82,79 +77,34 @@ func packingOf(stream *bufio.Reader) packing {
 		return packingGzip
 	case bytes.HasPrefix(head, []byte("\x28\xb5\x2f\xfd")) || zstdMetadata:
 		return packingZstd
-	case len(head) == headerBytes+magicBytes && binary.LittleEndian.Uint32(head[headerBytes:]) == metaMagic:
-		return packingNone
 	}
-	return packingUnknown
-}
-
-// unpacker holds the arguments of Unpack.
-type unpacker struct {
-	ctx     context.Context
-	scratch string
-	report  *progress.Reporter
-}
-
-// unpack removes up to the given number of compression layers, and returns the path of the database.
-func (u unpacker) unpack(path string, format packing, layers int) (plain string, err error) {
-	if layers == 0 {
-		return "", fmt.Errorf("it has more than %d nested layers of compression: %w", maxLayers, ErrInvalid)
-	}
-
-	out, err := os.CreateTemp(u.scratch, "unpacked-")
-	if err != nil {
-		return "", err
-	}
-	defer func() {
-		if plain != out.Name() {
-			_ = os.Remove(out.Name()) // if this fails, the caller removes scratch later
-		}
-	}()
-	if err := errors.Join(u.classify(u.removeLayer(path, format, out)), out.Close()); err != nil {
-		return "", err
-	}
-
-	inner, err := packingOfFile(out.Name())
-	switch {
-	case err != nil:
-		return "", err
-	case inner == packingNone:
-		return out.Name(), nil
-	case inner == packingUnknown:
-		return "", fmt.Errorf("its content is not an etcd database: %w", ErrInvalid)
-	}
-	return u.unpack(out.Name(), inner, layers-1)
+	return packingNone
 }
 
 // classify wraps decompression errors with ErrInvalid. It does not wrap file system errors or cancellation, which do
 // not indicate a damaged file.
-func (u unpacker) classify(err error) error {
+func classify(ctx context.Context, err error) error {
 	_, isFileError := errors.AsType[*fs.PathError](err)
 	switch {
 	case err == nil || isFileError || errors.Is(err, ErrInvalid):
 		return err
-	case u.ctx.Err() != nil:
-		return u.ctx.Err()
+	case ctx.Err() != nil:
+		return ctx.Err()
 	}
 	return fmt.Errorf("the file is damaged or incomplete (%w): %w", err, ErrInvalid)
 }
 
-// removeLayer decompresses the file at path to out.
-func (u unpacker) removeLayer(path string, format packing, out io.Writer) error {
-	file, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer file.Close()
+// extract writes the snapshot in file to out.
+func extract(ctx context.Context, file *os.File, format packing, out io.Writer, report *progress.Reporter) error {
 	info, err := file.Stat()
 	if err != nil {
 		return err
 	}
 
 	// Report progress in compressed bytes, because not all formats record the uncompressed size.
-	meter := u.report.Bytes("unpacking", info.Size())
+	meter := report.Bytes("unpacking", info.Size())
 	defer meter.Done()
-	packed := io.NewSectionReader(meteredFile{ctx: u.ctx, file: file, meter: meter}, 0, info.Size())
+	packed := io.NewSectionReader(meteredFile{ctx: ctx, file: file, meter: meter}, 0, info.Size())
 
 	var content io.ReadCloser
 	if format == packingZip {
@@ -167,8 +117,24 @@ func (u unpacker) removeLayer(path string, format packing, out io.Writer) error 
 	}
 	defer content.Close()
 
-	_, err = io.Copy(out, content)
+	database := bufio.NewReader(content)
+	if found, err := isDatabase(database); !found {
+		return cmp.Or(err, errNoSnapshot)
+	}
+	_, err = io.Copy(out, database)
 	return err
+}
+
+var errNoSnapshot = fmt.Errorf("it contains no etcd snapshot; if the snapshot is inside a tar file or another "+
+	"compressed file, extract it first: %w", ErrInvalid)
+
+// isDatabase reports whether the stream starts like a database, without consuming any bytes.
+func isDatabase(stream *bufio.Reader) (bool, error) {
+	head, err := stream.Peek(headerBytes + signatureBytes)
+	if errors.Is(err, io.EOF) {
+		return false, nil
+	}
+	return err == nil && binary.LittleEndian.Uint32(head[headerBytes:]) == metaMagic, err
 }
 
 // meteredFile counts the bytes that are read, and fails once ctx is done.
@@ -220,7 +186,7 @@ func openInZip(packed *io.SectionReader) (io.ReadCloser, error) {
 
 	switch len(snapshots) {
 	case 0:
-		return nil, fmt.Errorf("the zip file contains no readable snapshot: %w", ErrInvalid)
+		return nil, errNoSnapshot
 	case 1:
 		return snapshots[0].Open()
 	}
@@ -234,25 +200,5 @@ func entryHoldsSnapshot(entry *zip.File) (bool, error) {
 		return false, err
 	}
 	defer content.Close()
-	return holdsSnapshot(content, maxLayers), nil
-}
-
-// holdsSnapshot reports whether the stream starts like a database, after removing up to the given number of compression
-// layers. A nested zip file is assumed to contain a snapshot, because its directory is at its end.
-func holdsSnapshot(stream io.Reader, layers int) bool {
-	buffered := bufio.NewReader(stream)
-	format := packingOf(buffered)
-	if format == packingNone || format == packingZip {
-		return true
-	}
-	if format == packingUnknown || layers == 0 {
-		return false
-	}
-
-	content, err := decompress(buffered, format)
-	if err != nil {
-		return false
-	}
-	defer content.Close()
-	return holdsSnapshot(content, layers-1)
+	return isDatabase(bufio.NewReader(content))
 }

@@ -70,8 +70,6 @@ func TestUnpack(t *testing.T) {
 		"zstd with metadata": slices.Concat([]byte(zstdMetadata), zstdCompressed(t, snapshot)),
 		"zip":                zipped(t, snapshot),
 		"zip with others":    zipped(t, []byte(`{"state": 1}`), gzipped(t, []byte("certificates")), snapshot, nil),
-		"gzip in zip":        zipped(t, gzipped(t, []byte("certificates")), gzipped(t, snapshot)),
-		"three layers":       zstdCompressed(t, zipped(t, gzipped(t, snapshot))),
 	} {
 		scratch := t.TempDir()
 		plain, err := Unpack(t.Context(), save(t, packed), scratch, nil)
@@ -108,9 +106,6 @@ func TestUnpackRejectsDamage(t *testing.T) {
 
 	invalid := map[string][]byte{
 		"two snapshots": zipped(t, database, database),
-		"no snapshot":   zipped(t, []byte("text")),
-		"no database":   gzipped(t, []byte("text")),
-		"four layers":   gzipped(t, gzipped(t, gzipped(t, gzipped(t, database)))),
 	}
 	for name, pack := range map[string]func(testing.TB, []byte) []byte{
 		"gzip": gzipped,
@@ -128,6 +123,25 @@ func TestUnpackRejectsDamage(t *testing.T) {
 		scratch := t.TempDir()
 		if _, err := Unpack(t.Context(), save(t, packed), scratch, nil); !errors.Is(err, ErrInvalid) {
 			t.Errorf("%s: Unpack error = %v, want ErrInvalid", name, err)
+		}
+		wantFiles(t, scratch, 0)
+	}
+}
+
+// A compressed file with any other content is rejected with advice, also if it has a snapshot in a deeper layer.
+func TestUnpackExplainsOtherContent(t *testing.T) {
+	snapshot := export(t, sample(t, 100, 100))
+	for name, packed := range map[string][]byte{
+		"text in zip":  zipped(t, []byte("text")),
+		"text in gzip": gzipped(t, []byte("text")),
+		"empty gzip":   gzipped(t, nil),
+		"gzip in zip":  zipped(t, gzipped(t, snapshot)),
+		"zip in zstd":  zstdCompressed(t, zipped(t, snapshot)),
+	} {
+		scratch := t.TempDir()
+		_, err := Unpack(t.Context(), save(t, packed), scratch, nil)
+		if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "extract it first") {
+			t.Errorf("%s: Unpack error = %v, want ErrInvalid with the advice to extract the snapshot", name, err)
 		}
 		wantFiles(t, scratch, 0)
 	}
@@ -152,12 +166,14 @@ func TestUnpackDoesNotBlameTheFile(t *testing.T) {
 		packingZip:  zipped(t, snapshot),
 	} {
 		path := save(t, packed)
-		u := unpacker{ctx: t.Context()}
+		file, err := os.Open(path)
+		must(t, err)
+		t.Cleanup(func() { file.Close() })
 		_, cancelErr := Unpack(canceled, path, t.TempDir(), nil)
 
 		for want, err := range map[error]error{
 			context.Canceled: cancelErr,
-			syscall.ENOSPC:   u.classify(u.removeLayer(path, format, fullDisk{})),
+			syscall.ENOSPC:   classify(t.Context(), extract(t.Context(), file, format, fullDisk{}, nil)),
 		} {
 			if !errors.Is(err, want) || errors.Is(err, ErrInvalid) {
 				t.Errorf("format %d: error = %v, want %v and not ErrInvalid", format, err, want)
