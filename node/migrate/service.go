@@ -127,7 +127,7 @@ func (s *Service) attempt(ctx, leading context.Context, term uint64, source admi
 	}
 
 	startsOver := false
-	for retry := firstRetry; ctx.Err() == nil; retry = min(2*retry, lastRetry) {
+	for range wait.Backoff(ctx, firstRetry, lastRetry) {
 		err := newMigration(cfg).retryWithoutHistory(func(m *migration) error {
 			in := &standbyCopy{Member: s.member, term: term, startsOver: startsOver || m.withoutHistory}
 			return m.runOnStandby(ctx, leading, in)
@@ -143,7 +143,6 @@ func (s *Service) attempt(ctx, leading context.Context, term uint64, source admi
 		s.member.Logger.Error(err, "migration has stopped")
 		failure = err.Error()
 		cfg.Report(admin.Migration{Phase: admin.MigrationChecking})
-		_ = wait.Sleep(ctx, retry) // the loop checks ctx
 	}
 }
 

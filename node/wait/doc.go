@@ -1,3 +1,4 @@
-// Package wait provides three ways for a goroutine to wait: Sleep waits for a duration, Aligned computes the delay
-// until the next run of a periodic task, and Signal waits for a condition.
+// Package wait provides four ways for a goroutine to wait: Sleep waits for a duration, Backoff waits between the
+// attempts of a retry loop, Aligned computes the delay until the next run of a periodic task, and Signal waits for a
+// condition.
 package wait

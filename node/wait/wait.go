@@ -2,6 +2,7 @@ package wait
 
 import (
 	"context"
+	"iter"
 	"sync/atomic"
 	"time"
 )
@@ -19,6 +20,20 @@ func Sleep(ctx context.Context, d time.Duration) error {
 	case <-timer.C:
 	}
 	return ctx.Err()
+}
+
+// Backoff yields the attempts of a retry loop, numbered from 1. The first attempt starts at once. The pause before the
+// second attempt is firstPause, and each further pause doubles, up to maxPause. The sequence ends only if ctx is done.
+func Backoff(ctx context.Context, firstPause, maxPause time.Duration) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		var pause time.Duration
+		for attempt := 1; Sleep(ctx, pause) == nil; attempt++ {
+			if !yield(attempt) {
+				return
+			}
+			pause = min(max(2*pause, firstPause), maxPause)
+		}
+	}
 }
 
 // Aligned returns the time until the clock reaches the next multiple of interval. The result is greater than 0 and at

@@ -3,12 +3,41 @@ package wait
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 )
+
+func TestBackoff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const timeout = 15 * time.Second
+		ctx, cancel := context.WithTimeout(t.Context(), timeout)
+		defer cancel()
+
+		began := time.Now()
+		var attempts, seconds []int
+		for attempt := range Backoff(ctx, time.Second, 5*time.Second) {
+			attempts = append(attempts, attempt)
+			seconds = append(seconds, int(time.Since(began).Seconds()))
+		}
+		if want := []int{1, 2, 3, 4, 5}; !slices.Equal(attempts, want) {
+			t.Errorf("attempts = %v, want %v", attempts, want)
+		}
+		if want := []int{0, 1, 3, 7, 12}; !slices.Equal(seconds, want) {
+			t.Errorf("the attempts began at the seconds %v, want %v", seconds, want)
+		}
+		if took := time.Since(began); took != timeout {
+			t.Errorf("the sequence ended after %v, want %v", took, timeout)
+		}
+
+		for range Backoff(ctx, time.Second, time.Second) {
+			t.Fatal("an attempt began although the context is done")
+		}
+	})
+}
 
 func TestSleep(t *testing.T) {
 	tests := []struct {

@@ -22,6 +22,7 @@ import (
 const (
 	minUploadPause = time.Second
 	maxUploadPause = 16 * time.Second
+	maxScans       = 6 // the pauses between them add up to 31 s
 	activeArchive  = 2 * time.Minute
 )
 
@@ -159,7 +160,7 @@ type revisionSpan struct{ first, last int64 }
 func (r Repository) awaitArchive(
 	ctx context.Context, c *Catalog, m format.Manifest, earlier format.Proof,
 ) (archiveScan, error) {
-	for pause := minUploadPause; ; pause *= 2 {
+	for attempt := range wait.Backoff(ctx, minUploadPause, maxUploadPause) {
 		scan, err := r.scanArchive(ctx, c, m.Branch, earlier)
 		if err != nil {
 			return archiveScan{}, err
@@ -169,16 +170,14 @@ func (r Repository) awaitArchive(
 		}
 
 		isActive := r.Now().Sub(scan.lastStored) < activeArchive
-		if scan.countSince(m.Revision) > 0 || !isActive || pause > maxUploadPause {
+		if scan.countSince(m.Revision) > 0 || !isActive || attempt == maxScans {
 			return scan, nil
 		}
-		if pause == minUploadPause {
+		if attempt == 1 {
 			r.Progress.Printf("waiting until the leader has archived revision %d", m.Revision)
 		}
-		if err := wait.Sleep(ctx, pause); err != nil {
-			return archiveScan{}, err
-		}
 	}
+	return archiveScan{}, ctx.Err()
 }
 
 // scanArchive does not verify signatures, which is slow. A forged name can only cause additional work, because the

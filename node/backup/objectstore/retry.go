@@ -26,23 +26,17 @@ const (
 )
 
 // retry calls send until it succeeds, fails with an error that isTransient rejects, or has reached the limits above. It
-// returns the last error, or the error of ctx if that ends a pause.
+// returns the last error, or the error of ctx if that prevents an attempt.
 func (r *remote) retry(ctx context.Context, isTransient func(error) bool, send func() error) error {
 	deadline := time.Now().Add(maxOutage)
-	pause := r.resumePause
-
-	for attempt := 1; ; attempt++ {
+	for attempt := range wait.Backoff(ctx, r.resumePause, maxOutage) {
 		err := send()
 		exhausted := attempt == maxResumes || time.Now().After(deadline)
 		if err == nil || !isTransient(err) || exhausted {
 			return err
 		}
-
-		if err := wait.Sleep(ctx, pause); err != nil {
-			return err
-		}
-		pause *= 2
 	}
+	return ctx.Err()
 }
 
 // isBusy reports whether the server or its proxy responded that it cannot serve requests at the moment.
