@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -78,7 +77,7 @@ func (d directory) IsExclusive(_ context.Context, name string) (bool, error) {
 }
 
 // write writes content to a temporary file, syncs it, and then calls publish to give it its final name.
-func (d directory) write(path string, content io.Reader, publish func(from, to string) error) (err error) {
+func (d directory) write(path string, content io.Reader, publish func(from, to string) error) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o750); err != nil {
 		return err
 	}
@@ -86,14 +85,7 @@ func (d directory) write(path string, content io.Reader, publish func(from, to s
 	// File names are limited to 255 bytes, and the temporary suffix takes up to 14.
 	const maxStemBytes = 255 - 14
 	stem := filepath.Base(path)
-	prefix := stem[:min(len(stem), maxStemBytes)] + ".tmp"
-	defer func() {
-		if err != nil {
-			err = temporaryFileError{error: err, prefix: prefix}
-		}
-	}()
-
-	file, err := os.CreateTemp(filepath.Dir(path), prefix)
+	file, err := os.CreateTemp(filepath.Dir(path), stem[:min(len(stem), maxStemBytes)]+".tmp")
 	if err != nil {
 		return err
 	}
@@ -109,23 +101,6 @@ func (d directory) write(path string, content io.Reader, publish func(from, to s
 	}
 	return d.syncParents(path)
 }
-
-// temporaryFileError omits the random digits after prefix in a temporary file's name. A lasting problem then always has
-// the same text, and is reported only once.
-type temporaryFileError struct {
-	error
-	prefix string
-}
-
-func (e temporaryFileError) Error() string {
-	parts := strings.Split(e.error.Error(), e.prefix)
-	for i := 1; i < len(parts); i++ {
-		parts[i] = strings.TrimLeft(parts[i], "0123456789")
-	}
-	return strings.Join(parts, e.prefix+"*")
-}
-
-func (e temporaryFileError) Unwrap() error { return e.error }
 
 // shareWithGroup makes the file group-readable, because Pods in another namespace may run with a different user ID.
 // The directories are not shared: the umask of members and Jobs makes them 0700, so another user can reach the file
