@@ -203,7 +203,7 @@ func (r creator) claim(
 		}
 	default:
 		c := catalog.Claimant{Cluster: m.ClusterID, Abandoned: m.Abandoned, QuietPeriod: admin.QuietPeriod(0)}
-		c.IsClosed = true // the cluster may have released the location since the snapshot began
+		c.Role = catalog.Closed() // the cluster may have released the location since the snapshot began
 		if owner, problem = r.Claim(ctx, c); errors.Is(problem, catalog.ErrUnreachable) {
 			return nil, problem
 		}

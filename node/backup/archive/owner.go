@@ -9,6 +9,7 @@ import (
 	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/logging"
+	"raftsman.dev/node/store/kv"
 )
 
 // minClaimPause is the shortest pause between two claims, unless watchOwner has found a new record. The claims repair
@@ -66,23 +67,24 @@ func (a *Archiver) IsReplaced(ctx context.Context) (bool, error) {
 }
 
 func (a *Archiver) claimant() catalog.Claimant {
-	s := a.member.Store.Standby()
-	c := catalog.Claimant{
+	return catalog.Claimant{
 		Cluster:     a.member.Cluster(),
 		Abandoned:   a.member.Abandoned,
 		QuietPeriod: admin.QuietPeriod(a.cfg.Interval),
 		Contests:    true,
-		IsClosed:    isHandingOver(s),
-		Follows:     s.Active && !isHandingOver(s),
+		Role:        roleOf(a.member.Store.Standby()),
 	}
-	if !c.IsClosed { // a promotion that is not finished may still be refused
-		c.Source = format.ClusterOfBranch(s.Note.Branch)
-		c.SourceTime = time.Unix(s.Note.Until, 0)
+}
+
+func roleOf(s kv.Standby) catalog.Role {
+	source := catalog.Source{Cluster: format.ClusterOfBranch(s.Note.Branch), Until: time.Unix(s.Note.Until, 0)}
+	switch {
+	case isHandingOver(s): // without a source, because a promotion that is not finished may still be refused
+		return catalog.Closed()
+	case s.Active:
+		return catalog.Following(source)
 	}
-	if !s.Active {
-		c.FirstBranch = new(int(s.Branch))
-	}
-	return c
+	return catalog.Serving(source, int(s.Branch))
 }
 
 func (u *uploader) describeOwnership(owner format.Ownership, claimErr error) admin.Ownership {

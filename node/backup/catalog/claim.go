@@ -54,27 +54,53 @@ type Claimant struct {
 	// Contests is set if the cluster takes a displaced location back even from a claimant that has data. A scheduled
 	// backup does not, because the result would depend on the minute in which it happens to run.
 	Contests bool
-	// IsClosed is set if the cluster has stopped serving, and still has its own data. Any other cluster revokes its own
-	// release, which it can only find after a rollback of its volumes.
-	IsClosed bool
-	// Follows is set if the cluster is a standby whose data is a copy of another cluster's.
-	Follows bool
-	// Source is the cluster that the claimant follows, or had followed when it was promoted. SourceTime is the time on
-	// that cluster's clock up to which the claimant has its writes.
-	Source     string
-	SourceTime time.Time
-	// FirstBranch, unless it is nil, is the lowest branch that a serving claimant may archive to. The record has a
-	// higher one if the claimant was promoted without learning that the record had been stored.
-	FirstBranch *int
+	Role     Role
 }
+
+// Role is the part that a claimant plays in a switchover. The zero value is Serving(Source{}, 0).
+type Role struct {
+	state       roleState
+	source      Source
+	firstBranch int
+}
+
+type roleState int
+
+const (
+	serving roleState = iota
+	closed
+	following
+)
+
+// Source is the cluster whose data a standby has copied. Until is the time on that cluster's clock up to which the
+// standby has its writes.
+type Source struct {
+	Cluster string
+	Until   time.Time
+}
+
+// Serving is the role of a cluster that is open to clients. source is zero unless it is a promoted standby. firstBranch
+// is the lowest branch that it may archive to. The record has a higher branch if the cluster was promoted without
+// learning that the record had been stored.
+func Serving(source Source, firstBranch int) Role {
+	return Role{state: serving, source: source, firstBranch: firstBranch}
+}
+
+// Closed is the role of a cluster that has stopped serving, and still has its own data. Any other cluster revokes its
+// own release, which it can only find after a rollback of its volumes.
+func Closed() Role { return Role{state: closed} }
+
+// Following is the role of a standby whose data is a copy of the source's data.
+func Following(source Source) Role { return Role{state: following, source: source} }
 
 // continues reports whether c's data continues what the owner in o has written since it got the location from c.
 func (c Claimant) continues(o format.Ownership) bool {
 	hasLostItSince := func(f format.FormerOwner) bool {
 		isClaimant := f.Cluster == c.Cluster || slices.Contains(c.Abandoned, f.Cluster)
-		return isClaimant && !c.SourceTime.After(f.Until)
+		return isClaimant && !c.Role.source.Until.After(f.Until)
 	}
-	return c.Source != "" && c.Source == o.Cluster && !slices.ContainsFunc(o.Former, hasLostItSince)
+	source := c.Role.source.Cluster
+	return source != "" && source == o.Cluster && !slices.ContainsFunc(o.Former, hasLostItSince)
 }
 
 // IsReplaced reports whether o records a standby that was promoted in place of c.
@@ -89,7 +115,7 @@ func (r Repository) Claim(ctx context.Context, c Claimant) (format.Ownership, er
 	return r.updateOwner(ctx, func(o format.Ownership) (*format.Ownership, error) {
 		next, err := r.decideClaim(ctx, o, c)
 		if next != nil {
-			next.Follows = c.Follows
+			next.Follows = c.Role.state == following
 		}
 		return next, err
 	})
@@ -104,13 +130,14 @@ func (r Repository) decideClaim(ctx context.Context, o format.Ownership, c Claim
 		return r.handOver(o, c.Cluster, format.OwnerActive), nil
 	case slices.Contains(o.Displaced, c.Cluster):
 		return r.contest(ctx, o, c)
-	case c.Follows && o.Elsewhere && c.Source == o.Cluster: // it is the standby's second location now
+	case c.Role.state == following && o.Elsewhere && c.Role.source.Cluster == o.Cluster:
+		// This is the standby's second location now.
 		return r.handOver(o, c.Cluster, format.OwnerActive), nil
-	case !c.Follows && c.continues(o):
+	case c.Role.state == serving && c.continues(o):
 		next := r.handOver(o, c.Cluster, format.OwnerActive)
 		next.Promoted = true
 		return next, nil
-	case o.Promoted && c.IsClosed:
+	case o.Promoted && c.Role.state == closed:
 		return nil, nil
 	case o.Includes(c.Cluster) && o.State == format.OwnerStopped:
 		return r.takeOver(ctx, o, c.Cluster)
@@ -170,15 +197,16 @@ func (r Repository) wasGuest(ctx context.Context, cluster string) (bool, error) 
 
 // confirm returns the record that makes the owner active, or nil if it is active already or must keep waiting.
 func (r Repository) confirm(ctx context.Context, o format.Ownership, c Claimant) (*format.Ownership, error) {
-	if c.FirstBranch != nil && o.FirstBranch > *c.FirstBranch && len(o.Displaced) == 0 {
+	if c.Role.state == serving && o.FirstBranch > c.Role.firstBranch && len(o.Displaced) == 0 {
 		next := r.handOver(o, c.Cluster, format.OwnerActive)
-		next.FirstBranch = *c.FirstBranch
+		next.FirstBranch = c.Role.firstBranch
 		return next, nil
 	}
 
-	isCurrent := o.State == format.OwnerActive && o.Number == o.LastNumber && o.Follows == c.Follows
+	follows := c.Role.state == following
+	isCurrent := o.State == format.OwnerActive && o.Number == o.LastNumber && o.Follows == follows
 	// A closed cluster does not repair a record after its release, because that is most likely its successor's.
-	mustWait := c.IsClosed && (o.State == format.OwnerReleased || o.IsChallenge)
+	mustWait := c.Role.state == closed && (o.State == format.OwnerReleased || o.IsChallenge)
 	if isCurrent || mustWait {
 		return nil, nil
 	}

@@ -218,39 +218,40 @@ func TestSuccessorThatNeverStarts(t *testing.T) {
 
 // Who gets the location from an owner in a switchover depends on whose data continues whose.
 func TestClaimAfterAPromotion(t *testing.T) {
-	later, earlier := time.Now().Add(time.Minute), time.Now().Add(-time.Minute)
+	later := Source{Cluster: otherCluster, Until: time.Now().Add(time.Minute)}
+	earlier := Source{Cluster: otherCluster, Until: time.Now().Add(-time.Minute)}
 	for name, test := range map[string]struct {
 		firstBranch int // of the successor
 		change      func(*Claimant)
 		want        string
 	}{
 		"the old owner serves":    {change: func(*Claimant) {}, want: "c2 active"},
-		"the old owner is closed": {change: func(c *Claimant) { c.IsClosed = true }, want: "c2 active"},
+		"the old owner is closed": {change: func(c *Claimant) { c.Role = Closed() }, want: "c2 active"},
 		"it follows the successor at another location": {
-			change: func(c *Claimant) { *c = c.following(otherCluster, earlier) },
+			change: func(c *Claimant) { c.Role = Following(earlier) },
 			want:   "c1 active",
 		},
 		"it follows a successor that archives here": {
 			firstBranch: 1,
-			change:      func(c *Claimant) { *c = c.following(otherCluster, later) },
+			change:      func(c *Claimant) { c.Role = Following(later) },
 			want:        "c2 active",
 		},
 		"it was promoted again without a record": {
 			firstBranch: 1,
-			change:      func(c *Claimant) { *c = c.promotedFrom(otherCluster, later) },
+			change:      func(c *Claimant) { c.Role = Serving(later, 0) },
 			want:        "c1 active",
 		},
 		"it was recovered after the successor's promotion": {
 			firstBranch: 1,
 			change: func(c *Claimant) {
-				*c = c.promotedFrom(otherCluster, earlier)
+				c.Role = Serving(earlier, 0)
 				c.Abandoned = []string{c.Cluster}
 				c.Cluster = "00000000000000c3"
 			},
 			want: "c3 claiming", // like any newcomer, so that a living owner can contest it
 		},
 		"it was promoted before the successor": {
-			change: func(c *Claimant) { *c = c.promotedFrom(otherCluster, earlier) },
+			change: func(c *Claimant) { c.Role = Serving(earlier, 0) },
 			want:   "c2 active",
 		},
 	} {
@@ -272,17 +273,6 @@ func TestClaimAfterAPromotion(t *testing.T) {
 	}
 }
 
-func (c Claimant) promotedFrom(source string, until time.Time) Claimant {
-	c.Source = source
-	c.SourceTime = until
-	return c
-}
-
-func (c Claimant) following(source string, until time.Time) Claimant {
-	c.Follows = true
-	return c.promotedFrom(source, until)
-}
-
 // The archive of a former owner keeps claiming while that cluster challenges its successor.
 func TestChallengeNeverBecomesFinal(t *testing.T) {
 	owner := newOwned(t, format.OwnerActive, day)
@@ -293,7 +283,7 @@ func TestChallengeNeverBecomesFinal(t *testing.T) {
 	must(t, err)
 
 	c := challenger.claimant()
-	c.IsClosed = true
+	c.Role = Closed()
 	_, err = challenger.Claim(t.Context(), c)
 	must(t, err)
 	o, err := challenger.Release(t.Context(), otherCluster, format.Delta{}, func() error { return nil })
