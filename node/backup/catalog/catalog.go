@@ -3,10 +3,12 @@ package catalog
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -81,6 +83,11 @@ func (r Repository) Catalogs(ctx context.Context) ([]*Catalog, error) {
 	return r.catalogs(ctx, math.MaxInt)
 }
 
+// RecentCatalogs is like Catalogs, but omits old deltas as RecentCatalog does.
+func (r Repository) RecentCatalogs(ctx context.Context) ([]*Catalog, error) {
+	return r.catalogs(ctx, RecentDeltas)
+}
+
 // catalogs is like Catalogs, but limits the number of deltas. See listDeltas for earlierDeltas.
 func (r Repository) catalogs(ctx context.Context, earlierDeltas int) ([]*Catalog, error) {
 	ids, err := r.Clusters(ctx)
@@ -151,7 +158,6 @@ func (r Repository) catalog(ctx context.Context, cluster string, earlierDeltas i
 	if err != nil {
 		return nil, err
 	}
-	c.noteRecordedDamage(backups)
 
 	if err := r.addArchive(ctx, c, backups, earlierDeltas); err != nil {
 		return nil, err
@@ -390,6 +396,19 @@ func (c *Catalog) ownBackups() (backups []format.Manifest) {
 
 // untrustedCount returns the number of objects that are not signed by a trusted key.
 func (c *Catalog) untrustedCount() int { return len(c.untrusted) + c.untrustedDeltas }
+
+// DescribeIgnored describes the objects that are untrusted or have unknown names.
+func (c *Catalog) DescribeIgnored() (notes []string) {
+	for _, m := range c.untrusted {
+		notes = append(notes, fmt.Sprintf("backup %s of cluster %s is ignored: it fails verification, and %s",
+			m.Name, c.Cluster, describeSigner(m)))
+	}
+	if c.untrustedDeltas > 0 {
+		notes = append(notes, fmt.Sprintf("%d deltas of cluster %s are ignored: they fail verification",
+			c.untrustedDeltas, c.Cluster))
+	}
+	return append(notes, c.describeUnknown(time.Time{})...)
+}
 
 // Ancestors returns the clusters that this cluster was restored or recovered from, nearest first. Only backups record
 // this information.

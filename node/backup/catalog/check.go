@@ -155,15 +155,7 @@ func (c *Catalog) addFindings(f *Findings, later *Catalog, now time.Time) {
 		}
 	}
 
-	for _, m := range c.untrusted {
-		f.Warnings = append(f.Warnings, fmt.Sprintf("backup %s of cluster %s is ignored: it fails verification, and %s",
-			m.Name, c.Cluster, describeSigner(m)))
-	}
-	if c.untrustedDeltas > 0 {
-		f.Warnings = append(f.Warnings, fmt.Sprintf("%d deltas of cluster %s are ignored: they fail verification",
-			c.untrustedDeltas, c.Cluster))
-	}
-	f.Warnings = append(f.Warnings, c.describeUnknown(time.Time{})...)
+	f.Warnings = append(f.Warnings, c.DescribeIgnored()...)
 	f.Warnings = append(f.Warnings, c.unfinishedOperations(now)...)
 }
 

@@ -363,7 +363,7 @@ func (r Repository) TakeOver(ctx context.Context, cluster string) (format.Owners
 
 // takeOver is like handOver, but also records where the other clusters' branches end.
 func (r Repository) takeOver(ctx context.Context, o format.Ownership, cluster string) (*format.Ownership, error) {
-	all, err := r.unverified().catalogs(ctx, RecentDeltas)
+	all, err := r.unverified().RecentCatalogs(ctx)
 	if err != nil {
 		return nil, err
 	}

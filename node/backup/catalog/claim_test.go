@@ -41,10 +41,13 @@ func (f fixture) wantClaim(want string) {
 func (f fixture) record(state format.OwnerState, age time.Duration) {
 	o, err := f.Owner(f.t.Context())
 	must(f.t, err)
-	next := f.handOver(o, f.cluster, state)
-	text, err := format.EncodeOwnership(*next)
+	o, err = f.Resume(f.t.Context(), o, f.cluster)
 	must(f.t, err)
-	f.put(format.OwnerPath(o.LastNumber+1), text, age)
+
+	o.State = state
+	text, err := format.EncodeOwnership(o)
+	must(f.t, err)
+	f.put(format.OwnerPath(o.Number), text, age)
 }
 
 // asGuest returns a writer whose manifests record that it does not own the location.

@@ -16,7 +16,7 @@ import (
 // It returns an error if the name does not match exactly one backup, or if the object store fails. It also rejects
 // deleting the last intact backup of a current branch, which is a history that no later branch has replaced.
 func (r Repository) Delete(ctx context.Context, cluster, name string) (string, error) {
-	all, err := r.catalogs(ctx, RecentDeltas)
+	all, err := r.RecentCatalogs(ctx)
 	if err != nil {
 		return "", err
 	}

@@ -129,7 +129,9 @@ func (f fixture) withReplacedBranches() fixture {
 		Abandoned: f.abandoned,
 		Started:   f.now,
 	}
-	must(f.t, f.recordLineage(f.t.Context(), f.catalog(), &m))
+	// An empty head is behind all existing branches, so PlaceBackup starts a branch.
+	_, err := f.PlaceBackup(f.t.Context(), f.catalog(), Head{}, time.Time{}, &m)
+	must(f.t, err)
 	f.replaces = m.Replaces
 	f.predecessors = m.Predecessors
 	return f

@@ -61,7 +61,7 @@ func (r Repository) CheckDelta(ctx context.Context, d format.Delta) (lost, err e
 		return err, nil
 	}
 	if err == nil {
-		r.Verdicts.record(d.Path, verdict{stored: r.Now()})
+		r.Verdicts.RecordUpload(d.Path, r.Now())
 	}
 	return nil, err
 }

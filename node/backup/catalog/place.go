@@ -309,7 +309,7 @@ func (r Repository) unverifiedLineage(ctx context.Context, own *Catalog, m forma
 	if len(m.EarlierClusters()) == 0 && own.untrustedCount() == 0 {
 		return nil, nil
 	}
-	all, err := r.unverified().catalogs(ctx, RecentDeltas)
+	all, err := r.unverified().RecentCatalogs(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -38,8 +38,8 @@ func (r Repository) findSeries(
 	}
 
 	// A cluster's first backup prunes no other cluster, so that the user has time to undo the restore.
-	previous := filter(current.Backups, func(m *format.Manifest) bool {
-		return m.Schedule == newest.Schedule && !isNewest(*m)
+	previous := slices.DeleteFunc(slices.Clone(current.Backups), func(m format.Manifest) bool {
+		return m.Schedule != newest.Schedule || isNewest(m)
 	})
 	var replaced []string
 	if len(previous) > 0 {

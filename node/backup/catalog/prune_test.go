@@ -196,8 +196,10 @@ func (f fixture) prune(newest format.Manifest, count int) {
 // wantDeltas checks the last revision of each of the cluster's deltas.
 func (f fixture) wantDeltas(want ...int64) {
 	f.t.Helper()
-	deltas, err := f.listDeltas(f.t.Context(), &Catalog{Cluster: f.cluster}, nil, 0)
-	must(f.t, err)
+	var deltas []format.Delta
+	add := func(d format.Delta) { deltas = append(deltas, d) }
+	must(f.t, f.eachDelta(f.t.Context(), &Catalog{Cluster: f.cluster}, add))
+	slices.SortFunc(deltas, format.CompareDeltas)
 
 	var got []int64
 	for _, d := range deltas {

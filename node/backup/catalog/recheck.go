@@ -31,8 +31,12 @@ func (r Repository) listBackups(ctx context.Context, cluster string) (*Catalog, 
 		}
 
 		remaining, err := r.withoutDeleted(ctx, backups)
-		if err != nil || len(remaining) == len(backups) || listings == maxListings {
-			return c, remaining, err
+		if err != nil {
+			return nil, nil, err
+		}
+		if len(remaining) == len(backups) || listings == maxListings {
+			c.noteRecordedDamage(remaining)
+			return c, remaining, nil
 		}
 	}
 }

@@ -37,7 +37,6 @@ func (r Repository) SurveyBefore(ctx context.Context, m format.Manifest, startOv
 	if err != nil {
 		return nil, err
 	}
-	c.noteRecordedDamage(backups)
 	earlier, _ := newestProof(backups, m.Branch)
 	base, resumes := resumeBase(backups, m, earlier.Resume)
 
@@ -72,8 +71,9 @@ func (r Repository) SurveyBefore(ctx context.Context, m format.Manifest, startOv
 	}
 
 	// The caller starts over if it cannot load the base. The replay then passes that backup without reading it.
-	doubtful := filter(s.backups, func(other *format.Manifest) bool {
-		return other.Suspect || (startOver && other.Data == base.Data)
+	doubtful := slices.DeleteFunc(slices.Clone(s.backups), func(other format.Manifest) bool {
+		isFailedBase := startOver && other.Data == base.Data
+		return !other.Suspect && !isFailedBase
 	})
 	if err := r.readBackups(ctx, s, doubtful); err != nil {
 		return nil, err
@@ -133,9 +133,9 @@ func isAtOrBefore(m format.Manifest, end format.End) bool { return !m.BranchEnd(
 // resumeBase returns the backup from which the verification of m can continue. That is the backup at resume, or an
 // older one if it has been deleted or is damaged.
 func resumeBase(backups []format.Manifest, m format.Manifest, resume format.End) (_ format.Manifest, found bool) {
-	usable := filter(backups, func(other *format.Manifest) bool {
-		isEarly := isAtOrBefore(*other, resume) && isAtOrBefore(*other, m.BranchEnd())
-		return other.Branch == m.Branch && other.Intact() && isEarly
+	usable := slices.DeleteFunc(slices.Clone(backups), func(other format.Manifest) bool {
+		isEarly := isAtOrBefore(other, resume) && isAtOrBefore(other, m.BranchEnd())
+		return other.Branch != m.Branch || !other.Intact() || !isEarly
 	})
 	if len(usable) == 0 {
 		return format.Manifest{}, false
@@ -255,7 +255,7 @@ func (r Repository) isRepaired(
 		return lost == nil && err == nil, err
 	}
 
-	deltas := filter(scan.damaged, func(d *format.Delta) bool { return damage.Covers(*d) })
+	deltas := slices.DeleteFunc(slices.Clone(scan.damaged), func(d format.Delta) bool { return !damage.Covers(d) })
 	if damage.Mismatch || len(deltas) == 0 {
 		return false, nil
 	}

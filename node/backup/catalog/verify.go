@@ -40,7 +40,15 @@ type verdict struct {
 	listed bool
 }
 
-func (v *Verdicts) record(path string, result verdict) {
+// Record caches the result for a listed object with the modification time stored. lost is nil if the object is intact.
+func (v *Verdicts) Record(path string, stored time.Time, lost error) {
+	v.put(path, verdict{lost: lost, stored: stored, listed: true})
+}
+
+// RecordUpload caches that the object was found intact at the time now, right after its upload.
+func (v *Verdicts) RecordUpload(path string, now time.Time) { v.put(path, verdict{stored: now}) }
+
+func (v *Verdicts) put(path string, result verdict) {
 	if v == nil {
 		return
 	}
@@ -53,23 +61,23 @@ func (v *Verdicts) record(path string, result verdict) {
 	v.byObject[keyOf(path)] = result
 }
 
-// find returns the cached result for the object at path. stored is the modification time from the current listing.
+// Find returns the cached result for the object at path. stored is the modification time from the current listing.
 // found is false if there is no result, or if the object has been overwritten since it was verified.
-func (v *Verdicts) find(path string, stored time.Time) (_ verdict, found bool) {
+func (v *Verdicts) Find(path string, stored time.Time) (found bool, lost error) {
 	if v == nil {
-		return verdict{}, false
+		return false, nil
 	}
 
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	result, found := v.byObject[keyOf(path)]
 	if result.listed {
-		return result, stored.Equal(result.stored)
+		return stored.Equal(result.stored), result.lost
 	}
 	// The writer verified this object right after its upload, so it knows only the time of that verification, by its
 	// own clock. An object that was modified later has been overwritten. If the object store's clock is ahead of ours,
 	// the object merely looks overwritten, which costs one extra download.
-	return result, found && !stored.After(result.stored)
+	return found && !stored.After(result.stored), nil
 }
 
 // Apply flags the objects in c that failed verification as Suspect. It also evicts the results for objects that are not
@@ -80,7 +88,7 @@ func (v *Verdicts) Apply(c *Catalog, now time.Time) {
 	lost := map[string]bool{}
 	note := func(path string, stored time.Time) {
 		listed[keyOf(path)] = true
-		if result, found := v.find(path, stored); found && result.lost != nil {
+		if found, cause := v.Find(path, stored); found && cause != nil {
 			lost[path] = true
 		}
 	}
@@ -109,15 +117,15 @@ func (v *Verdicts) Apply(c *Catalog, now time.Time) {
 //	missing, damaged or inaccessible     the reason   nil         yes
 //	unknown, because the store failed    nil          the error   no
 func (r Repository) verify(ctx context.Context, o checkedObject) (lost, err error) {
-	if result, found := r.Verdicts.find(o.path, o.stored); found {
-		return result.lost, nil
+	if found, cause := r.Verdicts.Find(o.path, o.stored); found {
+		return cause, nil
 	}
 
 	err = o.read(ctx, nil)
 	if err != nil && !IsLost(err) {
 		return nil, fmt.Errorf("verify %s: %w", o.description, err)
 	}
-	r.Verdicts.record(o.path, verdict{lost: err, stored: o.stored, listed: true})
+	r.Verdicts.Record(o.path, o.stored, err)
 	return err, nil
 }
 
@@ -178,7 +186,7 @@ func (r Repository) CheckReadBack(ctx context.Context, m format.Manifest) error 
 	err := r.snapshotObject(m).read(ctx, meter)
 	switch {
 	case err == nil:
-		r.Verdicts.record(m.DataPath(), verdict{stored: r.Now()})
+		r.Verdicts.RecordUpload(m.DataPath(), r.Now())
 	case isInaccessible(err), errors.Is(err, format.ErrDamaged), format.IsOtherFormat(err), ctx.Err() != nil:
 		return fmt.Errorf("the new snapshot cannot be read back: %w", err)
 	}
