@@ -124,7 +124,7 @@ func (m *Member) followAtStart() {
 		return
 	}
 
-	for pause := time.Second; m.running.Err() == nil; pause = min(2*pause, time.Minute) {
+	for range wait.Backoff(m.running, time.Second, time.Minute) {
 		err := m.runner.Barrier(m.running)
 		s := m.disk.Store.Standby()
 		mustFollow := s.Requests == 0
@@ -143,7 +143,6 @@ func (m *Member) followAtStart() {
 		if m.running.Err() == nil {
 			m.cfg.Log.Error(err, "cannot make the cluster a standby, retrying")
 		}
-		_ = wait.Sleep(m.running, pause) // the loop checks the context
 	}
 }
 

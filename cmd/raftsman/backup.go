@@ -4,6 +4,8 @@ import (
 	"fmt"
 
 	"github.com/spf13/cobra"
+
+	"raftsman.dev/node/backup/prune"
 )
 
 // newBackupCommand returns `raftsman backup`, the parent of the commands that manage backups.
@@ -74,7 +76,7 @@ been replaced.`,
 		if err != nil {
 			return err
 		}
-		cluster, err := r.Delete(cmd.Context(), cluster, name)
+		cluster, err := prune.DeleteBackup(cmd.Context(), r, cluster, name)
 		if err != nil {
 			return err
 		}

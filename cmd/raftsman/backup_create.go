@@ -20,6 +20,7 @@ import (
 	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/newcluster"
+	"raftsman.dev/node/backup/prune"
 	"raftsman.dev/node/disk/extsort"
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/store/kv"
@@ -130,7 +131,7 @@ func (o *createOptions) validate() error {
 	}
 
 	keep := o.request.Keep
-	keepsWithoutSchedule := keep != catalog.Keep{} && o.request.Schedule == ""
+	keepsWithoutSchedule := keep != prune.Keep{} && o.request.Schedule == ""
 	if keep.Count < 0 || keep.MaxAge < 0 {
 		return errors.New("--keep and --keep-for must not be negative")
 	}
@@ -151,7 +152,7 @@ func (o *createOptions) run(ctx context.Context, cmd *cobra.Command) (admin.JobR
 		return admin.JobResult{}, err
 	}
 	if o.keepFor.ambiguity() != "" {
-		o.request.Keep = catalog.Keep{} // the manifest must not record it either, because the leader prunes by that
+		o.request.Keep = prune.Keep{} // the manifest must not record it either, because the leader prunes by that
 	}
 	if o.dataDir == "" {
 		if err := o.client.resolve(cmd); err != nil {
@@ -259,9 +260,9 @@ func (o *createOptions) prune(
 ) {
 	hasPolicy := cmd.Flags().Changed("keep") || cmd.Flags().Changed("keep-for")
 	switch {
-	case o.request.Keep != catalog.Keep{}:
+	case o.request.Keep != prune.Keep{}:
 		const mostNames = 20
-		pruned, err := r.Prune(ctx, m, o.request.Keep)
+		pruned, err := prune.Apply(ctx, r, m, o.request.Keep)
 		result.Pruned = pruned.Backups[:min(len(pruned.Backups), mostNames)]
 		result.Pruning = pruned.Describe(r, err)
 		result.PruningFailed = err != nil || pruned.HasProblems()

@@ -14,6 +14,7 @@ import (
 	"raftsman.dev/api/admin"
 	"raftsman.dev/cmd/internal/output"
 	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/check"
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/progress"
@@ -52,7 +53,7 @@ tests all of them. If the command reports a problem or finds no usable backup, t
 		if err != nil {
 			return err
 		}
-		findings, err := r.Check(cmd.Context(), all, int64(checkMiB)<<20)
+		findings, err := check.Catalogs(cmd.Context(), r, all, int64(checkMiB)<<20)
 		if err != nil {
 			return err
 		}
@@ -100,7 +101,7 @@ tests all of them. If the command reports a problem or finds no usable backup, t
 }
 
 // printLineages prints the branches of each cluster, grouped by lineage. Package catalog explains both terms.
-func printLineages(to io.Writer, lineages []catalog.Lineage, f catalog.Findings) {
+func printLineages(to io.Writer, lineages []catalog.Lineage, f check.Findings) {
 	out := tabwriter.NewWriter(to, 0, 0, 2, ' ', 0)
 	for _, lineage := range lineages {
 		for _, c := range lineage {
@@ -120,7 +121,7 @@ func printLineages(to io.Writer, lineages []catalog.Lineage, f catalog.Findings)
 }
 
 // printBranch prints the restorable revision ranges of a branch, and a table of its backups.
-func printBranch(out io.Writer, b *catalog.Branch, lineage catalog.Lineage, f catalog.Findings) {
+func printBranch(out io.Writer, b *catalog.Branch, lineage catalog.Lineage, f check.Findings) {
 	fmt.Fprintf(out, "  branch %s: %s\n", b.ID, lineage.DescribeBranch(b))
 	if b.Number > 1 {
 		revision, began := b.Beginning()
@@ -202,7 +203,7 @@ func printSalvage(out io.Writer, indent, description string) {
 	}
 }
 
-func printFindings(out io.Writer, f catalog.Findings) {
+func printFindings(out io.Writer, f check.Findings) {
 	for _, problem := range f.Problems {
 		fmt.Fprintln(out, "problem:", problem)
 	}

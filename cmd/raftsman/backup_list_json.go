@@ -7,6 +7,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/check"
 	"raftsman.dev/node/backup/format"
 )
 
@@ -55,7 +56,7 @@ type listedBackup struct {
 	Schedule  string `json:"schedule,omitempty"`
 }
 
-func newListing(lineages []catalog.Lineage, f catalog.Findings) listing {
+func newListing(lineages []catalog.Lineage, f check.Findings) listing {
 	l := listing{
 		Branches:         []listedBranch{},
 		Problems:         f.Problems,
@@ -71,7 +72,7 @@ func newListing(lineages []catalog.Lineage, f catalog.Findings) listing {
 	return l
 }
 
-func newListedBranch(b *catalog.Branch, f catalog.Findings) listedBranch {
+func newListedBranch(b *catalog.Branch, f check.Findings) listedBranch {
 	listed := listedBranch{ID: b.ID, Restorable: []listedPeriod{}, Proven: []listedPeriod{}, Backups: []listedBackup{}}
 	for _, r := range b.Ranges() {
 		listed.Restorable = append(listed.Restorable, newListedPeriod(r.Period()))
@@ -101,7 +102,7 @@ func newListedPeriod(p format.Period) listedPeriod {
 	return listedPeriod{FirstRevision: p.First, LastRevision: p.Last, From: p.From, Until: p.Until}
 }
 
-func newListedBackup(m format.Manifest, f catalog.Findings) listedBackup {
+func newListedBackup(m format.Manifest, f check.Findings) listedBackup {
 	schedule := m.Schedule
 	if schedule == format.AnySchedule {
 		schedule = "(archive)"

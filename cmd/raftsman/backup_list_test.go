@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/check"
 	"raftsman.dev/node/backup/format"
 )
 
@@ -22,7 +23,7 @@ func TestListShowsGaps(t *testing.T) {
 	for _, deltas := range [][]format.Delta{{delta}, nil} {
 		b := &catalog.Branch{Backups: []format.Manifest{backup(10, 60), backup(40, 300)}, Deltas: deltas}
 		var out strings.Builder
-		printBranch(&out, b, nil, catalog.Findings{})
+		printBranch(&out, b, nil, check.Findings{})
 
 		if got, want := strings.Count(out.String(), "gap"), len(deltas); got != want {
 			t.Errorf("with %d deltas, the list has %d gaps, want %d:\n%s", len(deltas), got, want, &out)

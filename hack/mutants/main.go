@@ -129,7 +129,9 @@ func suites(o options, b bug) []suite {
 	all := []suite{unit(home, "./"+home)}
 	members := unit("node/integration", "./node/integration", "-timeout", "20m")
 	if strings.HasPrefix(home+"/", "node/backup/") {
-		for _, pkg := range []string{"node/backup/catalog", "node/backup", "node/backup/archive"} {
+		for _, pkg := range []string{
+			"node/backup/catalog", "node/backup/check", "node/backup/prune", "node/backup", "node/backup/archive",
+		} {
 			if pkg != home {
 				all = append(all, unit(pkg, "./"+pkg))
 			}

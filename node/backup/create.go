@@ -14,9 +14,11 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/check"
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/backup/pipeline"
+	"raftsman.dev/node/backup/prune"
 	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/version"
 )
@@ -27,7 +29,7 @@ type Request struct {
 	// Name, RequestID, Schedule and Program are copied to the manifest.
 	Name, RequestID, Schedule, Program string
 	// Keep is the retention policy of Schedule. Create only records it in the manifest, and does not prune.
-	Keep catalog.Keep
+	Keep prune.Keep
 	// Salvage is also copied to the manifest. It must be set if the source was salvaged from a damaged member.
 	Salvage *format.Salvage
 	// VerifyIn is a directory for a test restore, which runs before the manifest is written. "" skips the test restore.
@@ -84,7 +86,7 @@ func Create(ctx context.Context, in catalog.Repository, req Request) (Created, e
 	r.Progress.Printf("backing up cluster %s from %s to %s", m.ClusterID, m.Member, r.Location(m))
 	created, err := r.upload(ctx, req.Source, &m)
 	if err == nil {
-		err = r.CheckReadBack(ctx, m)
+		err = check.ReadBack(ctx, r.Repository, m)
 	}
 	if err == nil && req.VerifyIn != "" {
 		err = restore.VerifyBackup(ctx, in, m, req.VerifyIn)

@@ -1,8 +1,10 @@
 // Package backup takes backups (see Create). It is also the root of the packages that move data out of a cluster and
-// into a new cluster. It builds on three packages, each of which imports only the packages below it:
+// into a new cluster. It builds on these packages, each of which imports only the packages below it:
 //
 //   - restore: loads a backup or a snapshot file into a new store, and replays the archived changes on top
-//   - catalog: lists a backup location, chooses the backup for a restore, and checks and prunes backups
+//   - prune: deletes the backups and deltas that the retention policies no longer need
+//   - check: finds damaged and missing objects
+//   - catalog: lists a backup location, chooses the backup for a restore, and records the location's owner
 //   - format: defines the names and contents of the stored objects
 //
 // The other subpackages are:

@@ -11,6 +11,7 @@ import (
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/backup/prune"
 	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/store/kv"
@@ -40,7 +41,7 @@ func (w *world) requireFault(format string, args ...any) {
 
 // checkAndRecordPruning removes the pruned backups from the model. Pruning must never delete newest, or a backup of
 // another schedule. Without faults, it must delete exactly the schedule's backups before the last keep.Count.
-func (w *world) checkAndRecordPruning(pruned []string, newest format.Manifest, keep catalog.Keep) {
+func (w *world) checkAndRecordPruning(pruned []string, newest format.Manifest, keep prune.Keep) {
 	inSchedule := func(m format.Manifest) bool { return m.Schedule != "" && m.Schedule == newest.Schedule }
 	want := slices.DeleteFunc(slices.Clone(w.backups), func(m format.Manifest) bool { return !inSchedule(m) })
 	want = want[:max(len(want)-keep.Count, 0)]

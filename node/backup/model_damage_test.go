@@ -10,6 +10,7 @@ import (
 	"raftsman.dev/node/backup"
 	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/backup/prune"
 	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/nodetest"
 )
@@ -51,7 +52,7 @@ func (w *world) checkSchedulePruningWithDamage() {
 
 	// Both retention policies keep the last two backups, so the states of those backups must remain restorable.
 	oldest, newest := backups[len(backups)-2], backups[len(backups)-1]
-	keep := pick(w, []catalog.Keep{{Count: 2}, {MaxAge: newest.Finished.Sub(oldest.Started) + time.Second}})
+	keep := pick(w, []prune.Keep{{Count: 2}, {MaxAge: newest.Finished.Sub(oldest.Started) + time.Second}})
 	retained := []format.Manifest{oldest, newest}
 
 	// Damage about half of the snapshots.
@@ -77,7 +78,7 @@ func (w *world) checkSchedulePruningWithDamage() {
 	}
 
 	deletedBefore := w.bucket.deletions()
-	pruned, err := w.repository(w.writerKeys).Prune(w.t.Context(), newest, keep)
+	pruned, err := prune.Apply(w.t.Context(), w.repository(w.writerKeys), newest, keep)
 	w.logf("kept %+v, pruned %+v: %v", keep, pruned, err)
 	for _, m := range retained {
 		w.requireNotPruned(catalog.Point{Branch: m.BranchID(), Revision: m.Revision}, deletedBefore)

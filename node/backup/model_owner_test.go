@@ -12,6 +12,7 @@ import (
 	"raftsman.dev/node/backup"
 	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/backup/prune"
 	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/raft"
@@ -123,7 +124,7 @@ func (w *world) requireNoPruning(c *modelCluster) {
 		return
 	}
 
-	pruned, err := r.Prune(w.t.Context(), created.Manifest, catalog.Keep{Count: 1})
+	pruned, err := prune.Apply(w.t.Context(), r, created.Manifest, prune.Keep{Count: 1})
 	w.require(err != nil && len(pruned.Backups)+pruned.Deltas == 0, "a cluster that is no owner pruned %+v", pruned)
 }
 

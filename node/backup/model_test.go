@@ -18,6 +18,7 @@ import (
 	"raftsman.dev/node/backup/archive"
 	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/backup/prune"
 	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/store/auth"
@@ -471,8 +472,8 @@ func (w *world) backUpAndPrune() {
 	}
 	w.backups = append(w.backups, created.Manifest)
 
-	keep := catalog.Keep{Count: 1 + w.rand.IntN(3)}
-	pruned, err := r.Prune(w.t.Context(), created.Manifest, keep)
+	keep := prune.Keep{Count: 1 + w.rand.IntN(3)}
+	pruned, err := prune.Apply(w.t.Context(), r, created.Manifest, keep)
 	w.logf("kept %d, pruned %+v: %v", keep.Count, pruned, err)
 	if err != nil {
 		w.requireFault("pruning failed: %v", err)

@@ -11,6 +11,7 @@ import (
 	"raftsman.dev/node/backup"
 	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/backup/prune"
 	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/nodetest"
 )
@@ -48,7 +49,7 @@ func TestVerifyDuringPruning(t *testing.T) {
 						return
 					}
 					next := r.MustCreate(backup.Request{Name: "b", Schedule: "daily", Source: source})
-					_, err := r.Repository.Prune(t.Context(), next, catalog.Keep{Count: 1})
+					_, err := prune.Apply(t.Context(), r.Repository, next, prune.Keep{Count: 1})
 					nodetest.NoError(t, err)
 				}}
 

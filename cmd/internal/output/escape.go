@@ -73,9 +73,6 @@ type escaper struct {
 	partial string // the first bytes of a character that a buffered writer has split between two writes
 }
 
-// Unwrap lets package progress find the terminal.
-func (e *escaper) Unwrap() io.Writer { return e.out }
-
 func (e *escaper) Write(p []byte) (int, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -12,6 +12,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"raftsman.dev/node/wait"
 )
 
 const (
@@ -88,22 +90,17 @@ func (s *store) rangeOf(ctx context.Context, request *pb.RangeRequest) (*pb.Rang
 
 // retry retries the request after temporary errors, for up to retryPeriod. The request must be safe to repeat, because
 // a failed attempt may still have been executed.
-func retry[R any](ctx context.Context, request func(context.Context) (R, error)) (R, error) {
+func retry[R any](ctx context.Context, request func(context.Context) (R, error)) (none R, _ error) {
 	began := time.Now()
-	for pause := 20 * time.Millisecond; ; pause = min(2*pause, time.Second) {
+	for range wait.Backoff(ctx, 20*time.Millisecond, time.Second) {
 		attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
 		response, err := request(attempt)
 		cancel()
 		if !isTemporary(err) || time.Since(began) > retryPeriod {
 			return response, err
 		}
-
-		select {
-		case <-ctx.Done():
-			return response, ctx.Err()
-		case <-time.After(pause):
-		}
 	}
+	return none, ctx.Err()
 }
 
 func isTemporary(err error) bool {

@@ -25,6 +25,9 @@ type Cluster interface {
 
 const (
 	pollInterval = 100 * time.Millisecond
+	// detailInterval is the shortest time between two lines about the same stage. The error of a retried request may
+	// differ each time, for example in a port number or in the name of a temporary file.
+	detailInterval = time.Minute
 	// requestTimeout also applies to the request that cleans up after an interruption.
 	requestTimeout = 10 * time.Second
 )
@@ -166,6 +169,22 @@ func Demote(ctx context.Context, cmd *cobra.Command, c Cluster, yes bool) error 
 	return nil
 }
 
+// stage is what a waiting command reports at once when it changes.
+type stage struct {
+	phase                   admin.StandbyPhase
+	isReleased              bool
+	hasProblem, hasObstacle bool
+}
+
+func stageOf(s *admin.Standby) stage {
+	return stage{
+		phase:       s.Phase,
+		isReleased:  s.IsReleased,
+		hasProblem:  s.Problem != "",
+		hasObstacle: s.Obstacle != "",
+	}
+}
+
 // change sends the request, and shows the progress until the leader's report isDone.
 func change(
 	ctx context.Context, cmd *cobra.Command, c Cluster, request admin.RoleRequest, isDone func(*admin.Standby) bool,
@@ -176,23 +195,34 @@ func change(
 		return nil, err
 	}
 
-	for shown := ""; wait.Sleep(ctx, pollInterval) == nil; {
+	var shown struct {
+		state string
+		stage stage
+		at    time.Time
+	}
+	for wait.Sleep(ctx, pollInterval) == nil {
 		leader, err := c.Leader(ctx)
 		state := "waiting until the request has reached the cluster"
+		var current stage
 		switch {
 		case ctx.Err() != nil:
 			continue
 		case err != nil: // the cluster may be electing a leader
 			state = err.Error()
+			current.hasProblem = true
 		case isDone(leader.Standby):
 			return leader, nil
 		case leader.Standby != nil && leader.Standby.Promote != request.Standby:
 			state = leader.Standby.Describe()
+			current = stageOf(leader.Standby)
 		}
 
-		if state != shown {
+		isDue := current != shown.stage || time.Since(shown.at) >= detailInterval
+		if isDue && state != shown.state {
 			fmt.Fprintln(cmd.ErrOrStderr(), state)
-			shown = state
+			shown.state = state
+			shown.stage = current
+			shown.at = time.Now()
 		}
 	}
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {

@@ -2,9 +2,12 @@ package role
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -49,4 +52,38 @@ func TestWithdrawReportsWhatHasHappened(t *testing.T) {
 			t.Errorf("%s: the cluster serves = %v, want %v", name, isOpen, test.wantOpen)
 		}
 	}
+}
+
+// failingCluster is a standby whose problem has another text in each report, until the problem ends after 90 s.
+type failingCluster struct {
+	racingCluster
+	began time.Time
+}
+
+func (c *failingCluster) Leader(context.Context) (*admin.Status, error) {
+	s := &admin.Standby{Promote: true}
+	if elapsed := time.Since(c.began); elapsed < 90*time.Second {
+		s.Problem = fmt.Sprintf("cannot write file.tmp%d", elapsed.Milliseconds())
+	}
+	return &admin.Status{Standby: s}, nil
+}
+
+func TestLastingProblemIsShownOnceAMinute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 91*time.Second)
+		defer cancel()
+		var out strings.Builder
+		cmd := &cobra.Command{}
+		cmd.SetErr(&out)
+
+		neverDone := func(*admin.Standby) bool { return false }
+		_, _ = change(ctx, cmd, &failingCluster{began: time.Now()}, admin.RoleRequest{}, neverDone)
+
+		want := "waiting for the source: cannot write file.tmp100\n" +
+			"waiting for the source: cannot write file.tmp60100\n" +
+			"waiting for the source\n"
+		if out.String() != want {
+			t.Errorf("output:\n%.500s\nwant:\n%s", out.String(), want)
+		}
+	})
 }

@@ -9,6 +9,7 @@ import (
 	"raftsman.dev/node/backup/archive"
 	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/backup/prune"
 	"raftsman.dev/node/nodetest"
 )
 
@@ -98,7 +99,7 @@ func TestEarliestTimeAfterAPauseOfTheArchive(t *testing.T) {
 			t.Errorf("unmarked periods = %v, want the pause", periods)
 		}
 
-		nodetest.Expect(t, nil)(m.repository.Delete(t.Context(), clusterID, first.Name))
+		nodetest.Expect(t, nil)(prune.DeleteBackup(t.Context(), m.repository.Repository, clusterID, first.Name))
 		advance(2 * time.Minute)
 		m.wantEarliest(resumed)
 		if listed := m.branch().Ranges()[0].FirstMark; !listed.Equal(m.archiver.Status().EarliestTime) {
@@ -120,7 +121,7 @@ func TestEarliestTimeAfterADeletion(t *testing.T) {
 		m.backUp("second", "")
 		m.archiveKiB(1)
 		backups := m.branch().Backups
-		nodetest.Expect(t, nil)(repository.Delete(t.Context(), clusterID, backups[0].Name))
+		nodetest.Expect(t, nil)(prune.DeleteBackup(t.Context(), repository.Repository, clusterID, backups[0].Name))
 
 		advance(time.Minute + uploadInterval)
 		if earliest := m.archiver.Status().EarliestTime; !earliest.IsZero() && earliest.Before(backups[1].Started) {

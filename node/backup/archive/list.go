@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/check"
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/logging"
 	"raftsman.dev/node/store/kv"
@@ -52,7 +53,7 @@ func (u *uploader) list(ctx context.Context) error {
 	}
 	u.verdicts.Apply(c, u.repository.Now()) // flags the objects that are known to be damaged
 	// Flag unusable objects, so that they do not count as a base or as a place to continue from.
-	if err := u.repository.ProbeNewest(ctx, c); err != nil {
+	if err := check.ProbeNewest(ctx, u.repository, c); err != nil {
 		return err
 	}
 	for _, d := range u.distrusted {

@@ -9,6 +9,7 @@ import (
 	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/backup/prune"
 	"raftsman.dev/node/wait"
 )
 
@@ -138,7 +139,7 @@ func (a *Archiver) pruneIfLeader(ctx context.Context, verdicts *pruneVerdicts) e
 	}
 
 	repository.Verdicts = verdicts.current()
-	pruned, err := repository.Prune(ctx, *newest, catalog.Keep{MaxAge: a.cfg.Policy.KeepFor})
+	pruned, err := prune.Apply(ctx, repository, *newest, prune.Keep{MaxAge: a.cfg.Policy.KeepFor})
 	interrupted := err != nil && !errors.Is(err, objectstore.ErrInaccessible)
 	if interrupted { // the failure may have damaged objects, so verify them again
 		*verdicts = pruneVerdicts{}

@@ -17,6 +17,7 @@ import (
 	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/backup/prune"
 	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/store/auth"
@@ -357,13 +358,13 @@ func TestLeaderTakesOverFromAStoppedSchedule(t *testing.T) {
 		request := backup.Request{
 			Name:     "before-upgrade",
 			Schedule: "daily",
-			Keep:     catalog.Keep{MaxAge: time.Minute},
+			Keep:     prune.Keep{MaxAge: time.Minute},
 			Source:   backup.StoreSource{Store: m.store, Cluster: clusterID, SortBytes: 1 << 20, Barrier: m.barrier},
 		}
 		if keep := m.repository.MustCreate(request).Keep; keep != (format.Keep{}) {
 			t.Errorf("with the first cluster version, Keep = %+v, want it to be omitted", keep)
 		}
-		nodetest.Expect(t, nil)(m.repository.Delete(t.Context(), clusterID, request.Name))
+		nodetest.Expect(t, nil)(prune.DeleteBackup(t.Context(), m.repository.Repository, clusterID, request.Name))
 
 		m.apply(command.Command{Version: version.Highest, Versions: &command.VersionChange{
 			Members: []command.MemberVersions{{Member: 1, Supported: version.Supported()}},
@@ -427,7 +428,7 @@ func TestLeaderReportsADamagedBackup(t *testing.T) {
 			t.Errorf("PruneProblem = %q, want it to contain %q", got, want)
 		}
 
-		nodetest.Expect(t, nil)(m.repository.Delete(t.Context(), clusterID, "manual"))
+		nodetest.Expect(t, nil)(prune.DeleteBackup(t.Context(), m.repository.Repository, clusterID, "manual"))
 		advance(smallPolicy().PruneInterval)
 		if got := m.archiver.Status().PruneProblem; got != "" {
 			t.Errorf("after the deletion: PruneProblem = %q, want none", got)

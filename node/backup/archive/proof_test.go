@@ -19,6 +19,7 @@ import (
 	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/backup/prune"
 	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/nodetest"
 )
@@ -163,7 +164,8 @@ func TestVerifiedBackupsJoinTheirPeriods(t *testing.T) {
 		m.wantEverySecond(status.Proof.From, status.Proof.Until)
 
 		// The proof begins at the oldest remaining backup.
-		nodetest.Expect(t, nil)(m.repository.Delete(t.Context(), clusterID, m.branch().Backups[0].Name))
+		oldest := m.branch().Backups[0].Name
+		nodetest.Expect(t, nil)(prune.DeleteBackup(t.Context(), m.repository.Repository, clusterID, oldest))
 		m.wantProven([2]int64{old[2].End.Revision, tuesday.Revision})
 	})
 }
@@ -217,7 +219,7 @@ func testDamagedDelta(t *testing.T, m *soloMember, harm func(*soloMember, string
 	// The next verified backup finds nothing new, and the damage stays recorded without the backup that found it.
 	m.writeFor(1)
 	next := m.verify("next", "")
-	nodetest.Expect(t, nil)(m.repository.Delete(t.Context(), clusterID, "verified"))
+	nodetest.Expect(t, nil)(prune.DeleteBackup(t.Context(), m.repository.Repository, clusterID, "verified"))
 	m.wantProven([2]int64{newest, next.Revision})
 	later := m.statusAfterListing()
 	if later.Proof.Problem != "" || later.Proof.Damage == "" || !later.EarliestTime.Equal(status.EarliestTime) {
@@ -225,7 +227,8 @@ func testDamagedDelta(t *testing.T, m *soloMember, harm func(*soloMember, string
 	}
 
 	// Pruning ends the report.
-	nodetest.Expect(t, nil)(m.repository.Delete(t.Context(), clusterID, m.branch().Backups[0].Name))
+	oldest := m.branch().Backups[0].Name
+	nodetest.Expect(t, nil)(prune.DeleteBackup(t.Context(), m.repository.Repository, clusterID, oldest))
 	if damage := m.branch().Proof().Damage; len(damage) > 0 {
 		t.Errorf("without a backup before it: damage = %v, want none", damage)
 	}

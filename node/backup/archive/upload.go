@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/check"
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/logging"
 	"raftsman.dev/node/store/kv"
@@ -347,7 +348,7 @@ func (u *uploader) checkDelta(ctx context.Context, d *format.Delta) error {
 		return nil
 	}
 
-	lost, err := u.repository.CheckDelta(ctx, *d)
+	lost, err := check.Delta(ctx, u.repository, *d)
 	if lost == nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/check"
 )
 
 // verification downloads and checks the backup and the deltas that a restore of the newest state needs, unless this
@@ -24,7 +25,7 @@ type verification struct {
 	problem error
 }
 
-// verificationResult holds the results of Repository.VerifyNewest. lost describes an object that is unusable, whereas
+// verificationResult holds the results of check.VerifyNewest. lost describes an object that is unusable, whereas
 // err means that the verification could not finish.
 type verificationResult struct{ lost, err error }
 
@@ -39,7 +40,7 @@ func (v *verification) start(ctx context.Context, repository catalog.Repository,
 	result := make(chan verificationResult, 1)
 	v.result = result
 	go func() {
-		lost, err := repository.VerifyNewest(ctx, b)
+		lost, err := check.VerifyNewest(ctx, repository, b)
 		result <- verificationResult{lost: lost, err: err}
 	}()
 }

@@ -170,8 +170,8 @@ func (b *Branch) Beginning() (revision int64, began time.Time) {
 	return revision, began
 }
 
-// lastStored returns when the branch's newest object was written, according to the object store's clock.
-func (b *Branch) lastStored() time.Time {
+// LastStored returns when the branch's newest object was written, according to the object store's clock.
+func (b *Branch) LastStored() time.Time {
 	var times []time.Time
 	for _, m := range b.OwnBackups() {
 		times = append(times, m.Stored)
@@ -205,14 +205,14 @@ func (b *Branch) Replaces(other *Branch) bool {
 	if abandoned != wasAbandoned { // exactly one of the two has abandoned the other, and that one wins
 		return abandoned
 	}
-	return b.follows(other) || (b.hasTakenOver(other) && !other.follows(b))
+	return b.Follows(other) || (b.hasTakenOver(other) && !other.Follows(b))
 }
 
 // hasAbandoned reports whether a user replaced the given cluster with b's cluster.
 func (b *Branch) hasAbandoned(cluster string) bool { return b.summary.abandoned[cluster] }
 
-// follows reports whether b started after other had ended.
-func (b *Branch) follows(other *Branch) bool {
+// Follows reports whether b started after other had ended.
+func (b *Branch) Follows(other *Branch) bool {
 	backups := b.summary.ownBackups
 	if len(backups) == 0 { // b's first backup is still in progress, so only the branch numbers give an order
 		return b.Cluster == other.Cluster && b.Number > other.Number
@@ -246,11 +246,11 @@ func (b *Branch) isReplacedBy(m *format.Manifest) bool {
 
 // wasHiddenFrom reports whether b was too old for the backup m to record its end.
 //
-// A catalog contains only a cluster's last maxBranches branches. For example, the first backup of branch 300 records
+// A catalog contains only a cluster's last MaxBranches branches. For example, the first backup of branch 300 records
 // only the branches 44 to 299. After those are pruned, the branches 1 to 43 become visible again. No backup has
 // recorded the end of branch 43, but it must not be mistaken for the newest branch.
 func (b *Branch) wasHiddenFrom(m *format.Manifest) bool {
-	return b.Cluster == m.ClusterID && b.Number < m.Branch-maxBranches && len(m.Replaces) >= maxBranches
+	return b.Cluster == m.ClusterID && b.Number < m.Branch-MaxBranches && len(m.Replaces) >= MaxBranches
 }
 
 // hasGrownSince reports whether b has a later revision, later users, a later time or a later backup than end.
@@ -330,8 +330,8 @@ func replacementOf(b *Branch, branches []*Branch) *Branch {
 	return nil
 }
 
-// unreplaced returns the branches that none of the others replaces.
-func unreplaced(branches []*Branch) []*Branch {
+// Unreplaced returns the branches that none of the others replaces.
+func Unreplaced(branches []*Branch) []*Branch {
 	return slices.DeleteFunc(slices.Clone(branches), func(b *Branch) bool { return replacementOf(b, branches) != nil })
 }
 

@@ -32,13 +32,13 @@ type Catalog struct {
 	// Branches are sorted by number.
 	Branches []*Branch
 
-	// keys are the keys that the objects' signatures were verified with.
-	keys format.Keys
+	// Keys are the keys that the objects' signatures were verified with.
+	Keys format.Keys
 	// partial is set if some deltas that precede the newest backups were omitted to save memory.
 	partial bool
-	// firstDeltas holds the first trusted delta of each branch number, even if that delta was omitted. Pruning uses it
+	// FirstDeltas holds the first trusted delta of each branch number, even if that delta was omitted. Pruning uses it
 	// to tell whether a plan would delete any delta.
-	firstDeltas map[int]format.Delta
+	FirstDeltas map[int]format.Delta
 	// firstMarks covers all trusted deltas, including the omitted ones.
 	firstMarks firstMarks
 	// recordedDamage holds what the verified backups have found damaged, by branch number. See proof.go.
@@ -60,21 +60,21 @@ type Catalog struct {
 	// not know which branch numbers are taken.
 	unverified *Catalog
 
-	// listErr is set if the cluster's directories cannot be listed. The catalog is empty in that case.
-	listErr error
-	// unreadable lists the backups whose manifests cannot be read or decoded.
-	unreadable []unreadableBackup
-	// damaged lists the names of the backups in which verifyBackup found a checksum mismatch.
-	damaged []string
+	// ListErr is set if the cluster's directories cannot be listed. The catalog is empty in that case.
+	ListErr error
+	// Unreadable lists the backups whose manifests cannot be read or decoded.
+	Unreadable []UnreadableBackup
+	// Damaged lists the names of the backups in which check.VerifyBackup found a checksum mismatch.
+	Damaged []string
 	// unknown describes the objects with unknown names that may hold a state of the cluster, and unknownExtras
 	// describes the others. See unknown.go.
 	unknown, unknownExtras unknownObjects
-	// untrusted lists the manifests, and untrustedDeltas counts the deltas, that are not signed by a trusted key.
-	untrusted       []format.Manifest
+	// Untrusted lists the manifests, and untrustedDeltas counts the deltas, that are not signed by a trusted key.
+	Untrusted       []format.Manifest
 	untrustedDeltas int
-	// orphans lists the snapshots and the temporary files in the data directory that belong to no manifest. The
-	// temporary files include tombstones (see tombstone.go).
-	orphans []objectstore.Object
+	// Orphans lists the snapshots and the temporary files in the data directory that belong to no manifest. The
+	// temporary files include tombstones (see package prune).
+	Orphans []objectstore.Object
 }
 
 // Catalogs returns a catalog for each cluster that has objects in the repository. It returns an error if the object
@@ -99,8 +99,8 @@ func (r Repository) catalogs(ctx context.Context, earlierDeltas int) ([]*Catalog
 	for _, id := range ids {
 		c, err := r.catalog(ctx, id, earlierDeltas)
 		switch {
-		case isInaccessible(err):
-			all = append(all, &Catalog{Cluster: id, listErr: err})
+		case IsInaccessible(err):
+			all = append(all, &Catalog{Cluster: id, ListErr: err})
 		case err != nil:
 			return nil, err
 		case c.hasObjects():
@@ -125,7 +125,7 @@ func (r Repository) catalogs(ctx context.Context, earlierDeltas int) ([]*Catalog
 // hasObjects reports whether the listing has found anything, even if it is unusable.
 func (c *Catalog) hasObjects() bool {
 	unknown := c.unknown.count + c.unknownExtras.count
-	return len(c.Branches)+len(c.unreadable)+len(c.orphans)+c.untrustedCount()+unknown > 0
+	return len(c.Branches)+len(c.Unreadable)+len(c.Orphans)+c.untrustedCount()+unknown > 0
 }
 
 // Catalog lists one cluster. It downloads all manifests. A delta is normally judged by its name alone, and is
@@ -148,25 +148,25 @@ func (r Repository) RecentCatalog(ctx context.Context, cluster string) (*Catalog
 		return c, err
 	}
 
-	c.unverified, err = r.unverified().catalog(ctx, cluster, RecentDeltas)
+	c.unverified, err = r.Unverified().catalog(ctx, cluster, RecentDeltas)
 	return c, err
 }
 
 // catalog lists one cluster. It keeps at most earlierDeltas of the deltas that precede each branch's newest backup.
 func (r Repository) catalog(ctx context.Context, cluster string, earlierDeltas int) (*Catalog, error) {
-	c, backups, err := r.listBackups(ctx, cluster)
+	c, backups, err := r.ListBackups(ctx, cluster)
 	if err != nil {
 		return nil, err
 	}
 
-	if err := r.addArchive(ctx, c, backups, earlierDeltas); err != nil {
+	if err := r.AddArchive(ctx, c, backups, earlierDeltas); err != nil {
 		return nil, err
 	}
 	return c, r.listOthers(ctx, c)
 }
 
-// addArchive lists the deltas, and sorts them and the backups into the branches of c.
-func (r Repository) addArchive(ctx context.Context, c *Catalog, backups []format.Manifest, earlierDeltas int) error {
+// AddArchive lists the deltas, and sorts them and the backups into the branches of c.
+func (r Repository) AddArchive(ctx context.Context, c *Catalog, backups []format.Manifest, earlierDeltas int) error {
 	if len(backups) > 0 {
 		c.ancestors = backups[0].Ancestors
 	}
@@ -185,7 +185,7 @@ func (r Repository) addArchive(ctx context.Context, c *Catalog, backups []format
 	}
 	for _, b := range c.Branches {
 		b.firstMarks = c.firstMarks
-		b.firstDelta = c.firstDeltas[b.Number]
+		b.firstDelta = c.FirstDeltas[b.Number]
 	}
 	return nil
 }
@@ -200,7 +200,7 @@ func (r Repository) listManifests(ctx context.Context, c *Catalog) ([]format.Man
 	manifests := make([]format.Manifest, len(objects))
 	errs := make([]error, len(objects))
 	var reads errgroup.Group
-	reads.SetLimit(parallelReads)
+	reads.SetLimit(ParallelReads)
 	for i, o := range objects {
 		reads.Go(func() error {
 			manifests[i], errs[i] = r.ReadManifest(ctx, c.Cluster, strings.TrimSuffix(o.Name, ".json"))
@@ -218,10 +218,10 @@ func (r Repository) listManifests(ctx context.Context, c *Catalog) ([]format.Man
 		case errors.Is(err, ErrMissing):
 			// The backup was pruned after the listing.
 		case errors.Is(err, format.ErrUntrusted):
-			c.untrusted = append(c.untrusted, manifests[i])
+			c.Untrusted = append(c.Untrusted, manifests[i])
 		case IsLost(err): // only this manifest is unusable, and the object store works
 			name := strings.TrimSuffix(objects[i].Name, ".json")
-			c.unreadable = append(c.unreadable, unreadableBackup{name: name, stored: objects[i].Modified, err: err})
+			c.Unreadable = append(c.Unreadable, UnreadableBackup{Name: name, Stored: objects[i].Modified, Err: err})
 		default:
 			return nil, err
 		}
@@ -266,7 +266,7 @@ func (r Repository) listData(ctx context.Context, c *Catalog, backups []format.M
 		backups[i].DataStored = data.Modified
 		hasManifest[m.Data] = true
 	}
-	for _, m := range c.untrusted {
+	for _, m := range c.Untrusted {
 		hasManifest[m.Data] = true
 	}
 
@@ -284,15 +284,15 @@ func (r Repository) listData(ctx context.Context, c *Catalog, backups []format.M
 // addOtherData records an entry of the data directory to which no readable manifest refers. It may belong to an
 // unreadable manifest, which only its name can tell.
 func (r Repository) addOtherData(ctx context.Context, c *Catalog, o objectstore.Object) error {
-	isOwner := func(u unreadableBackup) bool { return u.name == format.BackupOfData(o.Name) }
-	owner := slices.IndexFunc(c.unreadable, isOwner)
+	isOwner := func(u UnreadableBackup) bool { return u.Name == format.BackupOfData(o.Name) }
+	owner := slices.IndexFunc(c.Unreadable, isOwner)
 	isSnapshot := format.IsSnapshot(o.Name) && !format.IsStray(o.Name)
 
 	switch {
 	case !o.IsDir && owner >= 0:
-		c.unreadable[owner].addData(o)
+		c.Unreadable[owner].addData(o)
 	case !o.IsDir && (isSnapshot || format.IsTemporary(o.Name)):
-		c.orphans = append(c.orphans, o)
+		c.Orphans = append(c.Orphans, o)
 	default:
 		return r.addUnknown(ctx, &c.unknownExtras, path.Join(c.Cluster, format.DataDir), o, nil)
 	}
@@ -305,7 +305,7 @@ func (r Repository) addOtherData(ctx context.Context, c *Catalog, o objectstore.
 //	listed     d1 d2 d3 d4 (newest backup) d5 d6
 //	returned         d3 d4                 d5 d6
 //
-// It also sets untrustedDeltas, firstDeltas, firstMarks and partial in c. In the example, the first delta is d1, and
+// It also sets untrustedDeltas, FirstDeltas, firstMarks and partial in c. In the example, the first delta is d1, and
 // partial is true.
 func (r Repository) listDeltas(
 	ctx context.Context, c *Catalog, backups []format.Manifest, keep int,
@@ -329,13 +329,13 @@ func (r Repository) listDeltas(
 	// earlier collects the deltas that precede the newest backup, by branch number. Each list is trimmed whenever it
 	// has grown to twice the limit, which bounds the memory without sorting after every delta.
 	earlier := map[int][]format.Delta{}
-	c.firstDeltas = map[int]format.Delta{}
+	c.FirstDeltas = map[int]format.Delta{}
 	c.firstMarks = newFirstMarks(backups)
-	err := r.eachDelta(ctx, c, func(d format.Delta) {
-		first, found := c.firstDeltas[d.Branch]
+	err := r.EachDelta(ctx, c, func(d format.Delta) {
+		first, found := c.FirstDeltas[d.Branch]
 		isFirst := !found || format.CompareDeltas(d, first) < 0
 		if isFirst && r.Keys.TrustsDelta(d) {
-			c.firstDeltas[d.Branch] = d
+			c.FirstDeltas[d.Branch] = d
 		}
 		c.firstMarks.add(d, r.Keys.TrustsDelta)
 
@@ -362,9 +362,9 @@ func (r Repository) listDeltas(
 	return all, nil
 }
 
-// eachDelta calls visit for each of the cluster's deltas, in any order and without verifying signatures. It records
+// EachDelta calls visit for each of the cluster's deltas, in any order and without verifying signatures. It records
 // names that it cannot decode in c.
-func (r Repository) eachDelta(ctx context.Context, c *Catalog, visit func(format.Delta)) error {
+func (r Repository) EachDelta(ctx context.Context, c *Catalog, visit func(format.Delta)) error {
 	dir := path.Join(c.Cluster, format.ArchiveDir)
 	return r.each(ctx, dir, func(o objectstore.Object) error {
 		d, err := format.ParseDeltaName(c.Cluster, o.Name)
@@ -395,11 +395,11 @@ func (c *Catalog) ownBackups() (backups []format.Manifest) {
 }
 
 // untrustedCount returns the number of objects that are not signed by a trusted key.
-func (c *Catalog) untrustedCount() int { return len(c.untrusted) + c.untrustedDeltas }
+func (c *Catalog) untrustedCount() int { return len(c.Untrusted) + c.untrustedDeltas }
 
 // DescribeIgnored describes the objects that are untrusted or have unknown names.
 func (c *Catalog) DescribeIgnored() (notes []string) {
-	for _, m := range c.untrusted {
+	for _, m := range c.Untrusted {
 		notes = append(notes, fmt.Sprintf("backup %s of cluster %s is ignored: it fails verification, and %s",
 			m.Name, c.Cluster, describeSigner(m)))
 	}
@@ -435,10 +435,10 @@ func (c *Catalog) NewestEnd() []int64 {
 }
 
 // Distrust treats the delta as damaged, even if its listed size is correct.
-func (c *Catalog) Distrust(d format.Delta) { c.setSuspect(map[string]bool{d.Path: true}) }
+func (c *Catalog) Distrust(d format.Delta) { c.SetSuspect(map[string]bool{d.Path: true}) }
 
-// setSuspect sets the Suspect flag of each snapshot and delta whose path is a key of lost to the value in the map.
-func (c *Catalog) setSuspect(lost map[string]bool) {
+// SetSuspect sets the Suspect flag of each snapshot and delta whose path is a key of lost to the value in the map.
+func (c *Catalog) SetSuspect(lost map[string]bool) {
 	for _, b := range c.Branches {
 		for i, m := range b.Backups {
 			if suspect, checked := lost[m.DataPath()]; checked {

@@ -1,25 +1,25 @@
-package catalog
+package catalog_test
 
 import (
 	"os"
 	"testing"
-)
 
-// These tests use the fixture from fixture_test.go. addBackup(name, schedule, revision, age) stores a backup, and
-// addDelta(first, last, marks...) stores a delta.
+	. "raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/nodetest/catalogtest"
+)
 
 // A partial catalog keeps a limited number of the deltas before the newest backup, and all later deltas. It has the
 // same end as the full catalog.
 func TestPartialCatalogOmitsOldDeltas(t *testing.T) {
-	f := newFixture(t)
-	f.addBackup("old", "", 3, day)
-	f.addBackup("new", "", 25, 0)
+	f := catalogtest.New(t)
+	f.AddBackup("old", "", 3, day)
+	f.AddBackup("new", "", 25, 0)
 	for revision := int64(2); revision <= 30; revision++ {
-		f.addDelta(revision, revision, markAt(revision, revision))
+		f.AddDelta(revision, revision, catalogtest.MarkAt(revision, revision))
 	}
 
 	// Keep 4 earlier deltas (revisions 21 to 24). The deltas 25 to 30 do not precede the backup.
-	c, err := f.Repository.catalog(t.Context(), testCluster, 4)
+	c, err := PartialCatalog(f.Repository, t.Context(), testCluster, 4)
 	must(t, err)
 	b := c.Branches[0]
 	if got := len(b.Deltas); got != 10 {
@@ -28,7 +28,7 @@ func TestPartialCatalogOmitsOldDeltas(t *testing.T) {
 	if got := b.Deltas[0].End.Revision; got != 21 {
 		t.Errorf("the first delta ends at revision %d, want 21", got)
 	}
-	if want := f.catalog().Branches[0].End; !b.End.Equal(want) {
+	if want := f.List().Branches[0].End; !b.End.Equal(want) {
 		t.Errorf("End = %+v, want %+v", b.End, want)
 	}
 	if got := b.Replay().Deltas; got != 6 {
@@ -38,19 +38,19 @@ func TestPartialCatalogOmitsOldDeltas(t *testing.T) {
 
 // The replay starts at the newest intact backup. Revisions that two leaders both uploaded are counted once.
 func TestReplayCountsOverlappingDeltasOnce(t *testing.T) {
-	f := newFixture(t)
-	f.addDelta(2, 10)
-	f.addBackup("intact", "", 10, day)
-	f.addDelta(11, 20)
-	f.addDelta(11, 20, markAt(20, 20))
-	must(t, os.Remove(f.file(f.addBackup("lost", "", 20, 0).DataPath())))
-	f.addDelta(21, 30)
+	f := catalogtest.New(t)
+	f.AddDelta(2, 10)
+	f.AddBackup("intact", "", 10, day)
+	f.AddDelta(11, 20)
+	f.AddDelta(11, 20, catalogtest.MarkAt(20, 20))
+	must(t, os.Remove(f.File(f.AddBackup("lost", "", 20, 0).DataPath())))
+	f.AddDelta(21, 30)
 
-	got := f.catalog().Branches[0].Replay()
+	got := f.List().Branches[0].Replay()
 	if got.Base.Name != "intact" {
 		t.Errorf("Base.Name = %q, want %q", got.Base.Name, "intact")
 	}
-	if want := int64(f.draft(11, 30).EventBytes()); got.Bytes != want {
+	if want := int64(f.Draft(11, 30).EventBytes()); got.Bytes != want {
 		t.Errorf("Bytes = %d, want %d", got.Bytes, want)
 	}
 }

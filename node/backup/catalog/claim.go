@@ -188,8 +188,8 @@ func mayBeLeft(o format.Ownership) bool {
 
 // wasGuest reports whether the cluster has taken backups, and all of them as a guest. The error wraps ErrUnreachable.
 func (r Repository) wasGuest(ctx context.Context, cluster string) (bool, error) {
-	manifests, err := r.unverified().listManifests(ctx, &Catalog{Cluster: cluster})
-	if err != nil && !isInaccessible(err) {
+	manifests, err := r.Unverified().listManifests(ctx, &Catalog{Cluster: cluster})
+	if err != nil && !IsInaccessible(err) {
 		return false, fmt.Errorf("%w: %w", ErrUnreachable, err)
 	}
 	return areOfGuest(manifests), nil
@@ -363,13 +363,13 @@ func (r Repository) TakeOver(ctx context.Context, cluster string) (format.Owners
 
 // takeOver is like handOver, but also records where the other clusters' branches end.
 func (r Repository) takeOver(ctx context.Context, o format.Ownership, cluster string) (*format.Ownership, error) {
-	all, err := r.unverified().RecentCatalogs(ctx)
+	all, err := r.Unverified().RecentCatalogs(ctx)
 	if err != nil {
 		return nil, err
 	}
 
 	o.Ends = map[string]format.End{}
-	for _, b := range unreplaced(branchesOf(all)) {
+	for _, b := range Unreplaced(BranchesOf(all)) {
 		if b.Cluster != cluster && len(o.Ends) < format.MaxReplaced {
 			b.recordEnd(o.Ends)
 		}

@@ -1,4 +1,4 @@
-package catalog
+package catalog_test
 
 import (
 	"context"
@@ -11,16 +11,17 @@ import (
 	"testing/synctest"
 	"time"
 
+	. "raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/backup/prune"
+	"raftsman.dev/node/nodetest/catalogtest"
 )
-
-// These tests use the fixture from fixture_test.go, in which the clusters c1, c2 and c3 share a location.
 
 const testQuietPeriod = 90 * time.Second
 
-func (f fixture) claimant() Claimant {
-	return Claimant{Cluster: f.cluster, Abandoned: f.abandoned, QuietPeriod: testQuietPeriod, Contests: true}
+func claimant(f fixture) Claimant {
+	return Claimant{Cluster: f.Cluster, Abandoned: f.Abandoned, QuietPeriod: testQuietPeriod, Contests: true}
 }
 
 // summarizeOwner returns the end of the owner's ID and its state, such as "c1 active".
@@ -29,38 +30,19 @@ func summarizeOwner(o format.Ownership) string {
 }
 
 // wantClaim claims the location for f's cluster, and checks the resulting owner.
-func (f fixture) wantClaim(want string) {
-	f.t.Helper()
-	if o, err := f.Claim(f.t.Context(), f.claimant()); summarizeOwner(o) != want || err != nil {
-		f.t.Errorf("after the claim of %s, the owner is %q (error %v), want %q",
-			f.cluster, summarizeOwner(o), err, want)
+func wantClaim(f fixture, want string) {
+	f.T.Helper()
+	if o, err := f.Claim(f.T.Context(), claimant(f)); summarizeOwner(o) != want || err != nil {
+		f.T.Errorf("after the claim of %s, the owner is %q (error %v), want %q",
+			f.Cluster, summarizeOwner(o), err, want)
 	}
-}
-
-// record makes f's cluster the owner in the given state, with a record of the given age.
-func (f fixture) record(state format.OwnerState, age time.Duration) {
-	o, err := f.Owner(f.t.Context())
-	must(f.t, err)
-	o, err = f.Resume(f.t.Context(), o, f.cluster)
-	must(f.t, err)
-
-	o.State = state
-	text, err := format.EncodeOwnership(o)
-	must(f.t, err)
-	f.put(format.OwnerPath(o.Number), text, age)
-}
-
-// asGuest returns a writer whose manifests record that it does not own the location.
-func (f fixture) asGuest() fixture {
-	f.guest = true
-	return f
 }
 
 // newOwned returns the location of c1, which has recorded the state and has been silent for the given time.
 func newOwned(t *testing.T, state format.OwnerState, silence time.Duration) fixture {
-	f := newFixture(t)
-	f.addBackup("a", "own", 10, silence)
-	f.record(state, silence)
+	f := catalogtest.New(t)
+	f.AddBackup("a", "own", 10, silence)
+	f.Record(state, silence)
 	return f
 }
 
@@ -71,8 +53,8 @@ func TestClaim(t *testing.T) {
 		stopped     = format.OwnerStopped
 	)
 	nothing := func(*fixture) {}
-	ranBeside := func(f *fixture) { f.asGuest().addBackup("x", "", 100, 2*day) }
-	abandons := func(f *fixture) { f.abandoned = []string{testCluster} }
+	ranBeside := func(f *fixture) { f.AsGuest().AddBackup("x", "", 100, 2*day) }
+	abandons := func(f *fixture) { f.Abandoned = []string{testCluster} }
 
 	for name, test := range map[string]struct {
 		state    format.OwnerState
@@ -90,9 +72,9 @@ func TestClaim(t *testing.T) {
 		"a guest does not inherit from a stop":  {stopped, day, ranBeside, "c1 stopped"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			next := newOwned(t, test.state, test.silence).restoredAs(otherCluster)
+			next := newOwned(t, test.state, test.silence).RestoredAs(otherCluster)
 			test.claimant(&next)
-			next.wantClaim(test.want)
+			wantClaim(next, test.want)
 		})
 	}
 }
@@ -101,39 +83,39 @@ func TestClaim(t *testing.T) {
 func TestDisplacedOwner(t *testing.T) {
 	start := func() (owner, next fixture) {
 		owner = newOwned(t, format.OwnerActive, 10*time.Second)
-		next = owner.restoredAs(otherCluster).asGuest()
-		next.wantClaim("c2 claiming")
-		next.addBackup("x", "", 100, time.Second)
-		next.wantClaim("c2 claiming")
-		next.wantRoutes(map[Point]string{{}: "c2-1: x+0=100"})
+		next = owner.RestoredAs(otherCluster).AsGuest()
+		wantClaim(next, "c2 claiming")
+		next.AddBackup("x", "", 100, time.Second)
+		wantClaim(next, "c2 claiming")
+		next.WantRoutes(map[Point]string{{}: "c2-1: x+0=100"})
 		return owner, next
 	}
 
 	owner, next := start()
-	owner.wantClaim("c1 active")
-	next.wantClaim("c1 active")
-	owner.wantRoutes(map[Point]string{{}: "c1-1: a+0=10"})
+	wantClaim(owner, "c1 active")
+	wantClaim(next, "c1 active")
+	owner.WantRoutes(map[Point]string{{}: "c1-1: a+0=10"})
 
 	// An owner that returns after the quiet period is replaced, even if the claimant has not noticed that yet.
 	owner, _ = start()
 	owner.Clock = func() time.Time { return time.Now().Add(testQuietPeriod) }
-	owner.wantClaim("c2 claiming")
-	owner.addDelta(11, 20)
-	owner.wantRoutes(map[Point]string{{}: "several histories"})
+	wantClaim(owner, "c2 claiming")
+	owner.AddDelta(11, 20)
+	owner.WantRoutes(map[Point]string{{}: "several histories"})
 
 	owner, next = start()
-	next.addBackup("y", "", 101, -testQuietPeriod)
-	next.wantClaim("c2 active")
-	owner.wantClaim("c2 active")
+	next.AddBackup("y", "", 101, -testQuietPeriod)
+	wantClaim(next, "c2 active")
+	wantClaim(owner, "c2 active")
 }
 
 // A rehearsal beside a hibernating cluster is restored only on request, even though it began after the cluster's end.
 func TestDefaultRestoreIgnoresAGuest(t *testing.T) {
 	production := newOwned(t, format.OwnerHibernating, 2*day)
-	rehearsal := production.restoredAs(otherCluster).asGuest()
-	rehearsal.addBackup("x", "own", 100, day)
+	rehearsal := production.RestoredAs(otherCluster).AsGuest()
+	rehearsal.AddBackup("x", "own", 100, day)
 
-	production.wantRoutes(map[Point]string{
+	production.WantRoutes(map[Point]string{
 		{}:                            "c1-1: a+0=10",
 		{Cluster: testCluster}:        "c1-1: a+0=10",
 		{Revision: 100}:               "does not have",
@@ -141,56 +123,57 @@ func TestDefaultRestoreIgnoresAGuest(t *testing.T) {
 		{Branch: otherCluster + "-1"}: "c2-1: x+0=100",
 		{Backup: "x"}:                 "c2-1: x+0=100",
 	})
-	production.wantConflict("")
-	_, err := production.Delete(t.Context(), "", "a")
-	wantContains(t, err, "no other intact backup")
+	wantConflict(production, "")
+	_, err := prune.DeleteBackup(t.Context(), production.Repository, "", "a")
+	catalogtest.WantContains(t, err, "no other intact backup")
 
-	_, err = rehearsal.Prune(t.Context(), rehearsal.addBackup("y", "own", 110, 0), Keep{Count: 1})
-	wantContains(t, err, "does not own")
-	rehearsal.wantBackups("x y")
+	newest := rehearsal.AddBackup("y", "own", 110, 0)
+	_, err = prune.Apply(t.Context(), rehearsal.Repository, newest, prune.Keep{Count: 1})
+	catalogtest.WantContains(t, err, "does not own")
+	rehearsal.WantBackups("x y")
 
 	// Without the records, nothing shows whether the guest has become the owner. After a takeover it has.
-	must(t, os.RemoveAll(production.file(format.OwnerDir)))
-	production.wantRoutes(map[Point]string{{}: "not known to have owned"})
+	must(t, os.RemoveAll(production.File(format.OwnerDir)))
+	production.WantRoutes(map[Point]string{{}: "not known to have owned"})
 	_, err = rehearsal.TakeOver(t.Context(), otherCluster)
 	must(t, err)
-	production.wantRoutes(map[Point]string{{}: "c2-1: y+0=110"})
+	production.WantRoutes(map[Point]string{{}: "c2-1: y+0=110"})
 }
 
 // A record cannot hide a cluster whose own manifests do not call it a guest. Release 0.3.0 writes such manifests.
 func TestClusterWithoutARecordIsNoGuest(t *testing.T) {
 	old := newOwned(t, format.OwnerActive, 2*day)
-	old.restoredAs(otherCluster).addBackup("x", "", 100, day)
+	old.RestoredAs(otherCluster).AddBackup("x", "", 100, day)
 
 	route, err := old.FindRoute(t.Context(), Point{})
 	must(t, err)
 	if route.Branch.Cluster != otherCluster {
 		t.Errorf("the restore chose cluster %s, want %s", route.Branch.Cluster, otherCluster)
 	}
-	wantContains(t, old.OwnerNotes(&route), "has not recorded whether it owns")
+	catalogtest.WantContains(t, old.OwnerNotes(&route), "has not recorded whether it owns")
 }
 
 // A replaced owner that returns makes a restore ask, until one of the clusters has stopped and the other has the
 // location.
 func TestReplacedOwnerReturns(t *testing.T) {
 	old := newOwned(t, format.OwnerActive, 3*day)
-	next := old.restoredAs(otherCluster)
-	next.wantClaim("c2 active")
-	next.addBackup("x", "own", 100, 2*day)
+	next := old.RestoredAs(otherCluster)
+	wantClaim(next, "c2 active")
+	next.AddBackup("x", "own", 100, 2*day)
 
-	old.addDelta(11, 20)
-	old.wantClaim("c2 active")
-	old.wantRoutes(map[Point]string{{}: "several histories"})
+	old.AddDelta(11, 20)
+	wantClaim(old, "c2 active")
+	old.WantRoutes(map[Point]string{{}: "several histories"})
 
 	_, err := next.TakeOver(t.Context(), otherCluster)
 	must(t, err)
-	old.wantRoutes(map[Point]string{{}: "c2-1: x+0=100"})
-	old.addDelta(21, 30)
-	old.wantRoutes(map[Point]string{{}: "several histories"})
+	old.WantRoutes(map[Point]string{{}: "c2-1: x+0=100"})
+	old.AddDelta(21, 30)
+	old.WantRoutes(map[Point]string{{}: "several histories"})
 
-	next.record(format.OwnerStopped, 0)
-	old.wantClaim("c1 active")
-	old.wantRoutes(map[Point]string{{}: "c1-1: a+2=30"})
+	next.Record(format.OwnerStopped, 0)
+	wantClaim(old, "c1 active")
+	old.WantRoutes(map[Point]string{{}: "c1-1: a+2=30"})
 }
 
 // A restore that has failed does not keep the location from the cluster that it was meant to replace.
@@ -209,12 +192,12 @@ func TestSuccessorThatNeverStarts(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			old := newOwned(t, format.OwnerStopped, day)
-			next := old.restoredAs(otherCluster)
-			next.record(test.state, test.age)
+			next := old.RestoredAs(otherCluster)
+			next.Record(test.state, test.age)
 			if test.hasBackup {
-				next.addBackup("x", "", 100, test.age)
+				next.AddBackup("x", "", 100, test.age)
 			}
-			old.wantClaim(test.want)
+			wantClaim(old, test.want)
 		})
 	}
 }
@@ -264,11 +247,11 @@ func TestClaimAfterAPromotion(t *testing.T) {
 		_, err = old.Succeed(t.Context(), released, Successor{Cluster: otherCluster, FirstBranch: test.firstBranch})
 		must(t, err)
 		if test.firstBranch > 0 {
-			old.restoredAs(otherCluster).addBackup("x", "", 100, 0)
+			old.RestoredAs(otherCluster).AddBackup("x", "", 100, 0)
 		}
 
 		old.Clock = func() time.Time { return time.Now().Add(time.Hour) }
-		c := old.claimant()
+		c := claimant(old)
 		test.change(&c)
 		if o, err := old.Claim(t.Context(), c); summarizeOwner(o) != test.want || err != nil {
 			t.Errorf("%s: the owner is %q (error %v), want %q", name, summarizeOwner(o), err, test.want)
@@ -279,13 +262,13 @@ func TestClaimAfterAPromotion(t *testing.T) {
 // The archive of a former owner keeps claiming while that cluster challenges its successor.
 func TestChallengeNeverBecomesFinal(t *testing.T) {
 	owner := newOwned(t, format.OwnerActive, day)
-	challenger := owner.restoredAs(otherCluster)
+	challenger := owner.RestoredAs(otherCluster)
 	seen, err := owner.Owner(t.Context())
 	must(t, err)
 	_, err = challenger.Challenge(t.Context(), seen, otherCluster)
 	must(t, err)
 
-	c := challenger.claimant()
+	c := claimant(challenger)
 	c.Role = Closed()
 	_, err = challenger.Claim(t.Context(), c)
 	must(t, err)
@@ -299,44 +282,44 @@ func TestChallengeNeverBecomesFinal(t *testing.T) {
 func TestUnnamedClusterCanContest(t *testing.T) {
 	takeOver := func(f fixture, ids ...string) {
 		for _, id := range ids {
-			_, err := f.TakeOver(f.t.Context(), id)
-			must(f.t, err)
+			_, err := f.TakeOver(f.T.Context(), id)
+			must(f.T, err)
 		}
 	}
 
 	for name, unname := range map[string]func(fixture){
-		"lost records":         func(f fixture) { must(f.t, os.RemoveAll(f.file(format.OwnerDir))) },
-		"a damaged record":     func(f fixture) { f.put(format.OwnerPath(1), []byte("damaged"), 0) },
+		"lost records":         func(f fixture) { must(f.T, os.RemoveAll(f.File(format.OwnerDir))) },
+		"a damaged record":     func(f fixture) { f.Put(format.OwnerPath(1), []byte("damaged"), 0) },
 		"two unused takeovers": func(f fixture) { takeOver(f, "00000000000000e1", "00000000000000e2") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			production := newOwned(t, format.OwnerActive, time.Second)
 			unname(production)
 
-			rehearsal := production.restoredAs(otherCluster).asGuest()
-			rehearsal.wantClaim("c2 claiming")
-			rehearsal.addBackup("x", "", 100, 0)
+			rehearsal := production.RestoredAs(otherCluster).AsGuest()
+			wantClaim(rehearsal, "c2 claiming")
+			rehearsal.AddBackup("x", "", 100, 0)
 			route, err := production.FindRoute(t.Context(), Point{})
 			must(t, err)
-			wantContains(t, production.OwnerNotes(&route), "may be a copy")
+			catalogtest.WantContains(t, production.OwnerNotes(&route), "may be a copy")
 
-			production.wantClaim("c1 active")
-			production.wantRoutes(map[Point]string{{}: "c1-1: a+0=10"})
+			wantClaim(production, "c1 active")
+			production.WantRoutes(map[Point]string{{}: "c1-1: a+0=10"})
 		})
 	}
 }
 
 // A new, unrelated cluster gets a free location, but only a takeover lets its data count as the newer data.
 func TestUnrelatedOwner(t *testing.T) {
-	empty := newOwned(t, format.OwnerStopped, day).unrelated(otherCluster)
-	empty.wantClaim("c2 active")
-	empty.addBackup("x", "", 1, 0)
-	empty.wantRoutes(map[Point]string{{}: "unrelated"})
+	empty := newOwned(t, format.OwnerStopped, day).Unrelated(otherCluster)
+	wantClaim(empty, "c2 active")
+	empty.AddBackup("x", "", 1, 0)
+	empty.WantRoutes(map[Point]string{{}: "unrelated"})
 
 	_, err := empty.TakeOver(t.Context(), otherCluster)
 	must(t, err)
-	empty.wantRoutes(map[Point]string{{}: "c2-1: x+0=1"})
-	empty.wantConflict("")
+	empty.WantRoutes(map[Point]string{{}: "c2-1: x+0=1"})
+	wantConflict(empty, "")
 }
 
 func TestSetStateChangesOnlyTheOwner(t *testing.T) {
@@ -345,14 +328,14 @@ func TestSetStateChangesOnlyTheOwner(t *testing.T) {
 		writer fixture
 		want   string
 	}{
-		{f.unrelated(otherCluster), "c1 active"},
+		{f.Unrelated(otherCluster), "c1 active"},
 		{f, "c1 hibernating"},
-		{f.abandonedFor(otherCluster), "c2 hibernating"},
-		{newFixture(t), " "},
+		{f.AbandonedFor(otherCluster), "c2 hibernating"},
+		{catalogtest.New(t), " "},
 	} {
-		o, err := test.writer.SetState(t.Context(), test.writer.claimant(), format.OwnerHibernating)
+		o, err := test.writer.SetState(t.Context(), claimant(test.writer), format.OwnerHibernating)
 		if got := summarizeOwner(o); got != test.want || err != nil {
-			t.Errorf("SetState for %s = %q, %v, want %q", test.writer.cluster, got, err, test.want)
+			t.Errorf("SetState for %s = %q, %v, want %q", test.writer.Cluster, got, err, test.want)
 		}
 	}
 }
@@ -360,13 +343,13 @@ func TestSetStateChangesOnlyTheOwner(t *testing.T) {
 // A damaged record is reported, and the owner repairs it with a new record.
 func TestDamagedRecord(t *testing.T) {
 	f := newOwned(t, format.OwnerActive, day)
-	f.put(format.OwnerPath(2), []byte(`{"clusterID": "00000000000000c2"}`), 0)
+	f.Put(format.OwnerPath(2), []byte(`{"clusterID": "00000000000000c2"}`), 0)
 
 	o, err := f.Owner(t.Context())
 	must(t, err)
-	wantContains(t, f.OwnerCaveat(o), "0000000002.json cannot be read")
+	catalogtest.WantContains(t, f.OwnerCaveat(o), "0000000002.json cannot be read")
 
-	o, err = f.Claim(t.Context(), f.claimant())
+	o, err = f.Claim(t.Context(), claimant(f))
 	if caveat := f.OwnerCaveat(o); o.Number != 3 || caveat != "" || err != nil {
 		t.Errorf("after the owner's claim: record %d, caveat %q, error %v, want record 3", o.Number, caveat, err)
 	}
@@ -383,13 +366,13 @@ func (s unconditionalStore) PutIfAbsent(ctx context.Context, name string, conten
 
 func TestStoreWithoutConditionalWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFixture(t)
+		f := catalogtest.New(t)
 		f.Store = unconditionalStore{f.Store}
-		f.wantClaim("c1 active")
+		wantClaim(f, "c1 active")
 
 		o, err := f.Owner(t.Context())
 		must(t, err)
-		wantContains(t, f.OwnerCaveat(o), "ignores conditional writes")
+		catalogtest.WantContains(t, f.OwnerCaveat(o), "ignores conditional writes")
 	})
 }
 
@@ -401,7 +384,7 @@ func TestConcurrentReservations(t *testing.T) {
 		var running sync.WaitGroup
 		for i := range errs {
 			running.Go(func() {
-				errs[i] = lost.Reserve(t.Context(), lost.unrelated(fmt.Sprintf("%016x", i+1)).claimant())
+				errs[i] = lost.Reserve(t.Context(), claimant(lost.Unrelated(fmt.Sprintf("%016x", i+1))))
 			})
 		}
 		running.Wait()
@@ -421,9 +404,9 @@ func TestConcurrentReservations(t *testing.T) {
 }
 
 func TestReserveWithARecord(t *testing.T) {
-	guestWrites := func(f fixture) { f.unrelated(thirdCluster).asGuest().addBackup("g", "", 5, 0) }
-	stops := func(f fixture) { f.record(format.OwnerStopped, -time.Second) }
-	hibernates := func(f fixture) { f.record(format.OwnerHibernating, -time.Second) }
+	guestWrites := func(f fixture) { f.Unrelated(thirdCluster).AsGuest().AddBackup("g", "", 5, 0) }
+	stops := func(f fixture) { f.Record(format.OwnerStopped, -time.Second) }
+	hibernates := func(f fixture) { f.Record(format.OwnerHibernating, -time.Second) }
 
 	for name, test := range map[string]struct {
 		state format.OwnerState
@@ -436,8 +419,8 @@ func TestReserveWithARecord(t *testing.T) {
 		"a hibernating owner":             {state: format.OwnerHibernating, want: ErrInUse},
 		"a lost owner":                    {state: format.OwnerActive, takes: testQuietPeriod},
 		"a lost owner and a living guest": {state: format.OwnerActive, change: guestWrites, takes: testQuietPeriod},
-		"an owner that stops meanwhile":   {state: format.OwnerActive, change: stops, takes: watchInterval},
-		"an owner that then hibernates":   {format.OwnerActive, hibernates, ErrInUse, watchInterval},
+		"an owner that stops meanwhile":   {state: format.OwnerActive, change: stops, takes: WatchInterval},
+		"an owner that then hibernates":   {format.OwnerActive, hibernates, ErrInUse, WatchInterval},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -446,10 +429,10 @@ func TestReserveWithARecord(t *testing.T) {
 					defer time.AfterFunc(time.Second, func() { test.change(f) }).Stop()
 				}
 
-				if err := f.Reserve(t.Context(), f.unrelated(otherCluster).claimant()); !errors.Is(err, test.want) {
+				if err := f.Reserve(t.Context(), claimant(f.Unrelated(otherCluster))); !errors.Is(err, test.want) {
 					t.Errorf("Reserve = %v, want %v", err, test.want)
 				}
-				if took := time.Since(f.now); took != test.takes {
+				if took := time.Since(f.Began); took != test.takes {
 					t.Errorf("Reserve took %v, want %v", took, test.takes)
 				}
 			})
@@ -460,59 +443,42 @@ func TestReserveWithARecord(t *testing.T) {
 // A restore loses its claim if the displaced owner returns before the restored cluster has started.
 func TestRenew(t *testing.T) {
 	owner := newOwned(t, format.OwnerActive, day)
-	must(t, owner.Reserve(t.Context(), owner.unrelated(otherCluster).claimant()))
+	must(t, owner.Reserve(t.Context(), claimant(owner.Unrelated(otherCluster))))
 	must(t, owner.Renew(t.Context(), otherCluster))
 
-	owner.wantClaim("c1 active")
+	wantClaim(owner, "c1 active")
 	if err := owner.Renew(t.Context(), otherCluster); !errors.Is(err, ErrInUse) {
 		t.Errorf("Renew = %v, want ErrInUse", err)
-	}
-}
-
-// The backups of a cluster that has not recorded its end stay for the longest pause that a living cluster could make.
-func TestPruneWaitsForASilentOwner(t *testing.T) {
-	for age, want := range map[time.Duration]string{minPause - day: "a b", minPause + day: ""} {
-		old := newFixture(t)
-		old.addBackup("a", "own", 10, 101*day)
-		old.addBackup("b", "own", 20, 100*day)
-		old.record(format.OwnerHibernating, 100*day)
-
-		next := old.restoredAs(otherCluster)
-		next.Clock = func() time.Time { return next.now.Add(-age) }
-		next.record(format.OwnerActive, age)
-		next.addBackup("x", "own", 100, day)
-		next.prune(next.addBackup("y", "own", 110, 0), 1)
-		old.wantBackups(want)
 	}
 }
 
 // Neither a damaged record nor the loss of all records lets a rehearsal replace a hibernating owner.
 func TestLostRecordsMakeNoOwner(t *testing.T) {
 	production := newOwned(t, format.OwnerActive, 3*day)
-	production.record(format.OwnerHibernating, 3*day)
-	rehearsal := production.restoredAs(otherCluster).asGuest()
+	production.Record(format.OwnerHibernating, 3*day)
+	rehearsal := production.RestoredAs(otherCluster).AsGuest()
 
-	production.put(format.OwnerPath(2), []byte("damaged"), 3*day)
-	rehearsal.wantClaim("c1 active")
-	wantContains(t, rehearsal.Reserve(t.Context(), rehearsal.claimant()), "only a takeover")
+	production.Put(format.OwnerPath(2), []byte("damaged"), 3*day)
+	wantClaim(rehearsal, "c1 active")
+	catalogtest.WantContains(t, rehearsal.Reserve(t.Context(), claimant(rehearsal)), "only a takeover")
 
-	backup := rehearsal.addBackup("x", "own", 100, day)
-	must(t, os.Remove(production.file(format.OwnerPath(2))))
-	rehearsal.wantClaim("c1 active")
+	backup := rehearsal.AddBackup("x", "own", 100, day)
+	must(t, os.Remove(production.File(format.OwnerPath(2))))
+	wantClaim(rehearsal, "c1 active")
 
-	must(t, os.RemoveAll(production.file(format.OwnerDir)))
-	rehearsal.wantClaim(" ")
-	_, err := rehearsal.Prune(t.Context(), backup, Keep{Count: 1})
-	wantContains(t, err, "does not own")
-	production.wantClaim("c1 active")
-	production.wantRoutes(map[Point]string{{}: "c1-1: a+0=10"})
+	must(t, os.RemoveAll(production.File(format.OwnerDir)))
+	wantClaim(rehearsal, " ")
+	_, err := prune.Apply(t.Context(), rehearsal.Repository, backup, prune.Keep{Count: 1})
+	catalogtest.WantContains(t, err, "does not own")
+	wantClaim(production, "c1 active")
+	production.WantRoutes(map[Point]string{{}: "c1-1: a+0=10"})
 }
 
 // A copy that release 0.3.0 has backed up is not marked as a guest, so a hibernating owner makes the restore ask.
 func TestUnrecordedCopyOfAHibernatingOwner(t *testing.T) {
 	production := newOwned(t, format.OwnerHibernating, 2*day)
-	production.restoredAs(otherCluster).addBackup("x", "", 100, day)
-	production.wantRoutes(map[Point]string{
+	production.RestoredAs(otherCluster).AddBackup("x", "", 100, day)
+	production.WantRoutes(map[Point]string{
 		{}:                           "without having taken the location over",
 		{Cluster: otherCluster}:      "c2-1: x+0=100",
 		{Branch: testCluster + "-1"}: "c1-1: a+0=10",
@@ -521,11 +487,11 @@ func TestUnrecordedCopyOfAHibernatingOwner(t *testing.T) {
 
 func TestDisplacedOwnerCanHibernate(t *testing.T) {
 	owner := newOwned(t, format.OwnerActive, 10*time.Second)
-	next := owner.restoredAs(otherCluster).asGuest()
-	next.wantClaim("c2 claiming")
-	next.addBackup("x", "", 100, 0)
+	next := owner.RestoredAs(otherCluster).AsGuest()
+	wantClaim(next, "c2 claiming")
+	next.AddBackup("x", "", 100, 0)
 
-	o, err := owner.SetState(t.Context(), owner.claimant(), format.OwnerHibernating)
+	o, err := owner.SetState(t.Context(), claimant(owner), format.OwnerHibernating)
 	if got, want := summarizeOwner(o), "c1 hibernating"; got != want || err != nil {
 		t.Errorf("SetState = %q, %v, want %q", got, err, want)
 	}

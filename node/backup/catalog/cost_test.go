@@ -1,4 +1,4 @@
-package catalog
+package catalog_test
 
 import (
 	"fmt"
@@ -6,22 +6,24 @@ import (
 	"runtime"
 	"testing"
 
+	. "raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/nodetest/catalogtest"
 )
 
 // addRollbacks stores count branches with one delta and one backup each. Every branch continues the history of the
-// earlier branches, so it inherits all their objects. Its backup records the ends of the last maxBranches branches.
-func (f fixture) addRollbacks(count int) {
+// earlier branches, so it inherits all their objects. Its backup records the ends of the last MaxBranches branches.
+func addRollbacks(f fixture, count int) {
 	ends := map[string]format.End{}
 	for i := range count {
-		f.branch = i + 1
-		f.replaces = maps.Clone(ends)
+		f.Branch = i + 1
+		f.Replaces = maps.Clone(ends)
 		revision := int64(10 + i)
-		f.addDelta(revision, revision)
-		m := f.addBackup(fmt.Sprint("b", f.branch), "", revision, day)
+		f.AddDelta(revision, revision)
+		m := f.AddBackup(fmt.Sprint("b", f.Branch), "", revision, day)
 
 		ends[m.BranchID()] = m.BranchEnd()
-		delete(ends, format.BranchID(f.cluster, f.branch-maxBranches))
+		delete(ends, format.BranchID(f.Cluster, f.Branch-MaxBranches))
 	}
 }
 
@@ -37,8 +39,8 @@ func allocatedBy(do func()) uint64 {
 // Once a location is listed, no decision about its branches may copy their inherited objects.
 func TestChoiceAllocatesLittleForEachBranch(t *testing.T) {
 	const branches, maxBytesPerBranch = 100, 1 << 10
-	f := newFixture(t)
-	f.addRollbacks(branches)
+	f := catalogtest.New(t)
+	addRollbacks(f, branches)
 	all, err := f.Catalogs(t.Context())
 	must(t, err)
 	newest := all[0].NewestBranch()
@@ -48,12 +50,12 @@ func TestChoiceAllocatesLittleForEachBranch(t *testing.T) {
 
 	for name, decide := range map[string]func(){
 		"choose the newest state": func() {
-			if chosen, err := f.choose(all, Point{}); chosen != newest || err != nil {
+			if chosen, err := Choose(f.Repository, all, Point{}); chosen != newest || err != nil {
 				t.Errorf("choose = %v, %v, want %v", chosen, err, newest)
 			}
 		},
 		"place a writer": func() {
-			if got := all[0].place(func(*Branch) bool { return true }); got.Branch != newest {
+			if got := PlaceIf(all[0], func(*Branch) bool { return true }); got.Branch != newest {
 				t.Errorf("place = %v, want %v", got.Branch, newest)
 			}
 		},
@@ -74,12 +76,12 @@ func TestChoiceAllocatesLittleForEachBranch(t *testing.T) {
 // Many branches inherit the same backup, but the clusters that it refers to are collected only once.
 func TestLineagesExamineEachBackupOnce(t *testing.T) {
 	const branches, maxBytesPerBranch = 100, 1 << 10
-	f := newFixture(t).abandonedFor(otherCluster)
-	f.addRollbacks(branches)
+	f := catalogtest.New(t).AbandonedFor(otherCluster)
+	addRollbacks(f, branches)
 	all, err := f.Catalogs(t.Context())
 	must(t, err)
 
-	if got := allocatedBy(func() { linkLineages(all) }) / branches; got > maxBytesPerBranch {
+	if got := allocatedBy(func() { LinkLineages(all) }) / branches; got > maxBytesPerBranch {
 		t.Errorf("%d bytes allocated for each branch, want at most %d", got, maxBytesPerBranch)
 	}
 }
@@ -87,8 +89,8 @@ func TestLineagesExamineEachBackupOnce(t *testing.T) {
 func BenchmarkFindRouteAfterRollbacks(b *testing.B) {
 	for _, branches := range []int{96, 192, 384, 768} {
 		b.Run(fmt.Sprint(branches), func(b *testing.B) {
-			f := newFixture(b)
-			f.addRollbacks(branches)
+			f := catalogtest.New(b)
+			addRollbacks(f, branches)
 
 			b.ReportAllocs()
 			for b.Loop() {

@@ -32,9 +32,9 @@ func (r Repository) FindConflict(ctx context.Context, own *Catalog) (cluster str
 			continue
 		}
 
-		other, err := r.unverified().catalog(ctx, id, RecentDeltas)
-		if isInaccessible(err) {
-			other = &Catalog{Cluster: id, listErr: err}
+		other, err := r.Unverified().catalog(ctx, id, RecentDeltas)
+		if IsInaccessible(err) {
+			other = &Catalog{Cluster: id, ListErr: err}
 		} else if err != nil {
 			return "", err
 		}

@@ -1,5 +1,5 @@
-// Package catalog works out what a backup location contains, and makes every decision that depends on its contents:
-// which objects a restore needs, where a writer continues, which objects are damaged, and which may be deleted.
+// Package catalog works out what a backup location contains, and decides which objects a restore needs, where a
+// writer continues, and which cluster owns the location. The packages check and prune build on it.
 //
 // A location holds backups and deltas, which package format defines. A restore loads one backup, called the base, and
 // replays deltas on top of it until it reaches the requested revision.
@@ -82,9 +82,8 @@
 //	restoring   route.go chooses the branch (point.go), the revision for a time (mark.go), and the bases
 //	owning      owner.go reads and writes the owner, claim.go has the rules, reserve.go applies them before a restore
 //	explaining  unused.go reports newer data that a restore skips, empty.go explains a missing backup
-//	checking    check.go, verify.go and unreadable.go find damaged and inaccessible objects, unknown.go other formats
-//	proving     survey*.go plan the replay for a verified backup, proof.go applies its record to a listing
-//	deleting    prune*.go apply the retention rules, delete.go deletes a backup by name, tombstone.go serves both
+//	damage      unreadable.go and unknown.go track unusable objects, verdicts.go and proof.go apply earlier checks
+//	retention   period.go works out how far back the schedules keep the archive
 //
 // After changing a rule, run the randomized model test in package backup (make backup-model). It checks these rules
 // against simulated clusters, rollbacks and storage faults.

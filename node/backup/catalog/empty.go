@@ -63,7 +63,7 @@ func (r Repository) ExplainNoBackup(ctx context.Context, all []*Catalog) error {
 		return fmt.Errorf("%s has no backup, but %s", r.Store, found)
 	case errors.Is(err, errUnfinished):
 		return fmt.Errorf("%s has no backup, and %w: check that the location is correct", r.Store, err)
-	case err != nil && !isInaccessible(err):
+	case err != nil && !IsInaccessible(err):
 		return fmt.Errorf("%w: %w", ErrUnreachable, err)
 	}
 	return fmt.Errorf("%s has no backup: check the location", r.Store)
@@ -72,14 +72,14 @@ func (r Repository) ExplainNoBackup(ctx context.Context, all []*Catalog) error {
 // explainUnusable returns an error if the cluster has objects that cannot be listed, read or trusted.
 func (r Repository) explainUnusable(c *Catalog) error {
 	switch {
-	case len(c.untrusted) > 0:
-		m := slices.MaxFunc(c.untrusted, func(a, b format.Manifest) int { return a.Stored.Compare(b.Stored) })
+	case len(c.Untrusted) > 0:
+		m := slices.MaxFunc(c.Untrusted, func(a, b format.Manifest) int { return a.Stored.Compare(b.Stored) })
 		return fmt.Errorf("%s has no backup that the given public keys verify: backup %s of cluster %s %s",
 			r.Store, m.Name, c.Cluster, describeSigner(m))
-	case len(c.unreadable) > 0:
-		return fmt.Errorf("%s has no backup whose manifest can be read: %w", r.Store, c.unreadable[0].err)
+	case len(c.Unreadable) > 0:
+		return fmt.Errorf("%s has no backup whose manifest can be read: %w", r.Store, c.Unreadable[0].Err)
 	}
-	return c.listErr
+	return c.ListErr
 }
 
 // CheckEmpty confirms that a repository without clusters is really new. It returns an error if it finds data that the
@@ -92,7 +92,7 @@ func (r Repository) CheckEmpty(ctx context.Context) (warnings []string, _ error)
 	case errors.Is(err, errUnfinished):
 		return nil, fmt.Errorf("%s has no backup, but %w: remove expired delete markers and unrelated objects "+
 			"from it; %s", r.Store, err, startEmptyAnyway)
-	case isInaccessible(err):
+	case IsInaccessible(err):
 		return []string{"backups behind delete markers would not have been noticed, " +
 			"because the credentials lack the permission s3:ListBucketVersions"}, nil
 	case err != nil:
@@ -149,7 +149,7 @@ func (r Repository) search(ctx context.Context, all []*Catalog) (string, error) 
 func (c *Catalog) describeLeftovers() []string {
 	var found []string
 	isIncomplete := func(o objectstore.Object) bool { return !format.IsSnapshot(o.Name) }
-	snapshots := slices.DeleteFunc(slices.Clone(c.orphans), isIncomplete)
+	snapshots := slices.DeleteFunc(slices.Clone(c.Orphans), isIncomplete)
 	if len(snapshots) > 0 {
 		newest := slices.MaxFunc(snapshots, func(a, b objectstore.Object) int { return a.Modified.Compare(b.Modified) })
 		found = append(found, fmt.Sprintf("%d snapshots have no manifest: to restore the newest, taken at %s, %s %s",
@@ -255,7 +255,7 @@ func (r Repository) listIfAccessible(ctx context.Context, dir string) ([]objects
 	}
 
 	objects, err := r.Store.List(ctx, dir)
-	if isInaccessible(err) {
+	if IsInaccessible(err) {
 		return nil, nil
 	}
 	return objects, err

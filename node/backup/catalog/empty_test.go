@@ -1,4 +1,4 @@
-package catalog
+package catalog_test
 
 import (
 	"context"
@@ -13,41 +13,37 @@ import (
 	"testing"
 	"testing/synctest"
 
+	. "raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/nodetest/catalogtest"
 )
 
-// These tests use the fixture from fixture_test.go. addBackup(name, schedule, revision, age) stores a backup, and
-// addDelta(first, last, marks...) stores a delta.
-//
-// wantRoutes maps each restore request to a part of the expected error, or to the expected route. For example, "c1-2:
-// a+3=30" means branch 2 of cluster c1, backup a, and 3 deltas to reach revision 30.
-
 // inDir returns a fixture for the directory dir, relative to f's location.
-func (f fixture) inDir(dir string) fixture {
-	store, err := objectstore.Open(f.file(dir))
-	must(f.t, err)
+func inDir(f fixture, dir string) fixture {
+	store, err := objectstore.Open(f.File(dir))
+	must(f.T, err)
 	f.Store = store
 	return f
 }
 
 // wantNotEmpty checks that a restore fails with an error that contains want, which points to the data. If the location
 // has no clusters, CheckEmpty must fail in the same way, so that no empty cluster is started.
-func (f fixture) wantNotEmpty(want string) {
-	f.t.Helper()
-	_, err := f.FindRoute(f.t.Context(), Point{})
+func wantNotEmpty(f fixture, want string) {
+	f.T.Helper()
+	_, err := f.FindRoute(f.T.Context(), Point{})
 	errs := []error{err}
 
-	clusters, err := f.Clusters(f.t.Context())
-	must(f.t, err)
+	clusters, err := f.Clusters(f.T.Context())
+	must(f.T, err)
 	if len(clusters) == 0 {
-		_, err := f.CheckEmpty(f.t.Context())
+		_, err := f.CheckEmpty(f.T.Context())
 		errs = append(errs, err)
 	}
 
 	for _, err := range errs {
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "check the location") {
-			f.t.Errorf("location %s: error = %v, want a specific hint that contains %q", f.Store, err, want)
+			f.T.Errorf("location %s: error = %v, want a specific hint that contains %q", f.Store, err, want)
 		}
 	}
 }
@@ -59,58 +55,58 @@ func (inAzure) String() string { return "azblob://backups/shop" }
 
 // The location that the error suggests is a complete URL.
 func TestSuggestedLocationKeepsItsScheme(t *testing.T) {
-	f := newFixture(t)
-	f.inDir("db").addBackup("a", "", 10, day)
+	f := catalogtest.New(t)
+	inDir(f, "db").AddBackup("a", "", 10, day)
 	f.Store = inAzure{f.Store}
-	f.wantNotEmpty("azblob://backups/shop/db has cluster")
+	wantNotEmpty(f, "azblob://backups/shop/db has cluster")
 }
 
 // If the backups are just above or below the specified location, the error points to them. Backups in a sibling
 // directory are ignored.
 func TestErrorPointsToBackupsAboveOrBelowTheLocation(t *testing.T) {
-	top := newFixture(t)
-	f := top.inDir("prod/shop/db")
-	f.addBackup("a", "", 10, day)
-	f.put("../0123456789abcdef/of another program", nil, 0)
+	top := catalogtest.New(t)
+	f := inDir(top, "prod/shop/db")
+	f.AddBackup("a", "", 10, day)
+	f.Put("../0123456789abcdef/of another program", nil, 0)
 
 	// These locations are up to three levels above the repository, or inside it. "shop/db" repeats the end of the path,
 	// as happens if the prefix already contains the namespace and name that the operator appends.
 	for _, dir := range []string{"..", "../..", "../../..", testCluster, testCluster + "/backups", "more", "shop/db"} {
-		f.inDir(dir).wantNotEmpty(f.Store.String() + " has cluster")
+		wantNotEmpty(inDir(f, dir), f.Store.String()+" has cluster")
 	}
 
 	// These locations are next to the repository, or too deep inside it to be a plausible mistake.
 	for _, dir := range []string{"../other", "../../other/db", "default/demo"} {
-		warnings, err := f.inDir(dir).CheckEmpty(t.Context())
+		warnings, err := inDir(f, dir).CheckEmpty(t.Context())
 		if err != nil || len(warnings) > 0 {
 			t.Errorf("CheckEmpty of %s: warnings %q, error %v, want none", dir, warnings, err)
 		}
-		f.inDir(dir).wantRoutes(map[Point]string{{}: "has no backup: check the location"})
+		inDir(f, dir).WantRoutes(map[Point]string{{}: "has no backup: check the location"})
 	}
 }
 
 // If a location has snapshots but no manifests, the error explains how to restore a snapshot as a file.
 func TestSnapshotsWithoutManifests(t *testing.T) {
-	f := newFixture(t)
-	f.addBackup("z", "", 10, 2*day)
-	newest := f.addBackup("a", "", 20, day)
-	must(t, os.RemoveAll(f.file(path.Join(testCluster, format.ManifestDir))))
+	f := catalogtest.New(t)
+	f.AddBackup("z", "", 10, 2*day)
+	newest := f.AddBackup("a", "", 20, day)
+	must(t, os.RemoveAll(f.File(path.Join(testCluster, format.ManifestDir))))
 
 	// The hint is the same with and without an archive.
 	remedy := "the file field) to " + newest.DataPath()
-	f.wantNotEmpty(remedy)
-	f.addDelta(21, 30)
-	f.wantNotEmpty(remedy)
+	wantNotEmpty(f, remedy)
+	f.AddDelta(21, 30)
+	wantNotEmpty(f, remedy)
 }
 
 // A location with etcd's snapshot files does not count as empty, but a location with unrelated files does.
 func TestSnapshotFilesMakeALocationNonEmpty(t *testing.T) {
-	ofEtcd := newFixture(t).inDir("backups")
-	ofEtcd.put("README.txt", nil, 0)
+	ofEtcd := inDir(catalogtest.New(t), "backups")
+	ofEtcd.Put("README.txt", nil, 0)
 	_, err := ofEtcd.CheckEmpty(t.Context())
 	must(t, err)
-	ofEtcd.put("daily/etcd.db.gz", nil, 0)
-	ofEtcd.wantNotEmpty("such as daily/etcd.db.gz")
+	ofEtcd.Put("daily/etcd.db.gz", nil, 0)
+	wantNotEmpty(ofEtcd, "such as daily/etcd.db.gz")
 }
 
 // markerStore simulates a versioned bucket with one object behind a delete marker. If err is set, the search for
@@ -130,10 +126,10 @@ func (s markerStore) FindDeleted(_ context.Context, matches func(string) bool) (
 
 // A location does not count as empty if it has backups behind S3 delete markers.
 func TestBackupsBehindDeleteMarkers(t *testing.T) {
-	f := newFixture(t)
+	f := catalogtest.New(t)
 	empty := f.Store
 	f.Store = markerStore{Store: empty, deleted: format.ManifestPath(testCluster, "a")}
-	f.wantNotEmpty(testCluster + " are behind delete markers")
+	wantNotEmpty(f, testCluster+" are behind delete markers")
 
 	// Deleted objects of other programs do not matter.
 	f.Store = markerStore{Store: empty, deleted: "of another program"}
@@ -144,7 +140,7 @@ func TestBackupsBehindDeleteMarkers(t *testing.T) {
 	f.Store = markerStore{Store: empty, err: objectstore.ErrInaccessible}
 	warnings, err := f.CheckEmpty(t.Context())
 	must(t, err)
-	wantContains(t, warnings, "s3:ListBucketVersions")
+	catalogtest.WantContains(t, warnings, "s3:ListBucketVersions")
 
 	// Any other failure is an error that can be retried. It may also be permanent, so it says how to start anyway.
 	for _, failure := range []error{syscall.ECONNRESET, errors.New("unrecognized option:Surprise")} {
@@ -153,7 +149,7 @@ func TestBackupsBehindDeleteMarkers(t *testing.T) {
 		if !errors.Is(err, ErrUnreachable) {
 			t.Errorf("CheckEmpty after a failed search: error = %v, want ErrUnreachable", err)
 		}
-		wantContains(t, err, "bootstrap.empty")
+		catalogtest.WantContains(t, err, "bootstrap.empty")
 	}
 }
 
@@ -164,15 +160,15 @@ func TestBackupsBehindManyDirectories(t *testing.T) {
 		"that resemble clusters": "db/%016x/file",
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newFixture(t).inDir("location")
+			f := inDir(catalogtest.New(t), "location")
 			for i := range 150 {
-				f.put(fmt.Sprintf(pattern, i), nil, 0)
+				f.Put(fmt.Sprintf(pattern, i), nil, 0)
 			}
 			_, err := f.CheckEmpty(t.Context())
 			must(t, err)
 
-			f.inDir("db").addBackup("a", "", 10, day)
-			f.wantNotEmpty("db has cluster " + testCluster)
+			inDir(f, "db").AddBackup("a", "", 10, day)
+			wantNotEmpty(f, "db has cluster "+testCluster)
 		})
 	}
 }
@@ -189,12 +185,12 @@ func (endlessStore) FindDeleted(ctx context.Context, _ func(string) bool) (strin
 // not ErrUnreachable, because a retry would not get any further.
 func TestUnfinishedSearchIsNotEmpty(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFixture(t)
+		f := catalogtest.New(t)
 		f.Store = endlessStore{f.Store}
-		f.wantNotEmpty("has not finished")
+		wantNotEmpty(f, "has not finished")
 
 		_, err := f.CheckEmpty(t.Context())
-		wantContains(t, err, "bootstrap.empty")
+		catalogtest.WantContains(t, err, "bootstrap.empty")
 		if errors.Is(err, ErrUnreachable) {
 			t.Errorf("CheckEmpty: error = %v, want no ErrUnreachable", err)
 		}
@@ -204,19 +200,19 @@ func TestUnfinishedSearchIsNotEmpty(t *testing.T) {
 // If no backup is trusted, the error shows the signer's public key in the form that the custom resources use. The same
 // text also works as a key file.
 func TestUntrustedBackupErrorShowsAUsableKey(t *testing.T) {
-	f := newFixture(t)
-	_, f.Keys.SigningKey = newSigningKey(t)
-	f.addBackup("a", "", 10, day)
+	f := catalogtest.New(t)
+	_, f.Keys.SigningKey = catalogtest.NewSigningKey(t)
+	f.AddBackup("a", "", 10, day)
 
-	other, _ := newSigningKey(t)
+	other, _ := catalogtest.NewSigningKey(t)
 	f.Keys = format.Keys{PublicKeys: []ed25519.PublicKey{other}}
 	_, err := f.FindRoute(t.Context(), Point{})
 	// The prefix is the base64 form of the DER header of an Ed25519 public key.
 	key := regexp.MustCompile(`MCowBQYDK2VwAyEA[A-Za-z0-9+/]{43}=`).FindString(fmt.Sprint(err))
 
-	f.put("key", []byte(key), 0)
-	must(t, f.Keys.ReadPublicKeys(f.file("key")))
-	f.wantRoutes(map[Point]string{{}: "a+0=10"})
+	f.Put("key", []byte(key), 0)
+	must(t, f.Keys.ReadPublicKeys(f.File("key")))
+	f.WantRoutes(map[Point]string{{}: "a+0=10"})
 }
 
 // A restore warns about an earlier cluster's branch, unless the restored cluster includes all of that branch's writes.
@@ -228,18 +224,18 @@ func TestUnusedReportsWritesOfEarlierClusters(t *testing.T) {
 		35: "", // a surviving member had writes that were not archived
 		0:  "c1-1 may have writes",
 	} {
-		first := newFixture(t)
-		first.addBackup("a", "", 10, 3*day)
-		first.addDelta(11, 30)
+		first := catalogtest.New(t)
+		first.AddBackup("a", "", 10, 3*day)
+		first.AddDelta(11, 30)
 
-		next := first.restoredAs(otherCluster)
-		next.inherited = inherited
-		next.addBackup("b", "", 100, 2*day)
-		last := next.restoredAs(thirdCluster)
-		last.inherited = 100
-		last.addBackup("c", "", 200, day)
+		next := first.RestoredAs(otherCluster)
+		next.Inherited = inherited
+		next.AddBackup("b", "", 100, 2*day)
+		last := next.RestoredAs(thirdCluster)
+		last.Inherited = 100
+		last.AddBackup("c", "", 200, day)
 
-		got := last.unusedWarnings(Point{})
+		got := last.UnusedWarnings(Point{})
 		if want == "" && got != "" {
 			t.Errorf("started from revision %d: warnings = %q, want none", inherited, got)
 		}
@@ -252,10 +248,10 @@ func TestUnusedReportsWritesOfEarlierClusters(t *testing.T) {
 // If the same cluster is restored twice, the second restored cluster lacks the writes of the first, and a restore warns
 // about them.
 func TestUnusedReportsASiblingCluster(t *testing.T) {
-	first := newFixture(t)
-	first.addBackup("a", "", 10, 3*day)
-	first.inherited = 10
-	first.restoredAs(otherCluster).addBackup("b", "", 100, 2*day)
-	first.restoredAs(thirdCluster).addBackup("c", "", 200, day)
-	wantContains(t, first.unusedWarnings(Point{}), "c2-1 has another history")
+	first := catalogtest.New(t)
+	first.AddBackup("a", "", 10, 3*day)
+	first.Inherited = 10
+	first.RestoredAs(otherCluster).AddBackup("b", "", 100, 2*day)
+	first.RestoredAs(thirdCluster).AddBackup("c", "", 200, day)
+	catalogtest.WantContains(t, first.UnusedWarnings(Point{}), "c2-1 has another history")
 }

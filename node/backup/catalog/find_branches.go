@@ -26,10 +26,10 @@ import (
 //	[11-20]  1              inherited: it ends at the position where [21-25] starts
 
 // Building a branch takes a pass over all objects, so forged objects must not be able to add unlimited branches. A
-// catalog contains only the maxBranches highest branch numbers, and at most maxHistoriesPerNumber histories for each
+// catalog contains only the MaxBranches highest branch numbers, and at most maxHistoriesPerNumber histories for each
 // number.
 const (
-	maxBranches           = 256
+	MaxBranches           = 256
 	maxHistoriesPerNumber = 8
 )
 
@@ -73,7 +73,7 @@ func (r Repository) findBranches(
 
 	var all []*Branch
 	numbers := slices.Sorted(maps.Keys(byNumber))
-	for _, number := range numbers[max(len(numbers)-maxBranches, 0):] {
+	for _, number := range numbers[max(len(numbers)-MaxBranches, 0):] {
 		branches, err := f.split(ctx, number, byNumber[number])
 		if err != nil {
 			return nil, err
@@ -202,13 +202,13 @@ func (b *Branch) fill(objects []object) {
 	}
 
 	slices.SortFunc(b.Deltas, format.CompareDeltas)
-	slices.SortFunc(b.Backups, compareBackups)
+	slices.SortFunc(b.Backups, CompareBackups)
 	b.End = b.findEnd()
 	b.summary = b.summarize()
 }
 
-// compareBackups orders backups by the state that they contain, oldest first.
-func compareBackups(a, b format.Manifest) int {
+// CompareBackups orders backups by the state that they contain, oldest first.
+func CompareBackups(a, b format.Manifest) int {
 	return cmp.Or(
 		cmp.Compare(a.Revision, b.Revision),
 		cmp.Compare(a.AuthVersion, b.AuthVersion),
@@ -254,7 +254,7 @@ func (f *branchFinder) positionIn(
 	// The revision lies strictly inside the remaining deltas. Read its position from the first one that is readable.
 	for _, d := range h.open {
 		if f.last.Path != d.Path {
-			fetched, err := f.repository.fetch(ctx, d)
+			fetched, err := f.repository.Fetch(ctx, d)
 			if IsLost(err) {
 				continue
 			}

@@ -105,7 +105,7 @@ func (r Repository) RefreshOwner(ctx context.Context, known format.Ownership) (f
 
 // LastBranch returns the highest branch number in the cluster's manifests, or 0.
 func (r Repository) LastBranch(ctx context.Context, cluster string) (int, error) {
-	manifests, err := r.unverified().listManifests(ctx, &Catalog{Cluster: cluster})
+	manifests, err := r.Unverified().listManifests(ctx, &Catalog{Cluster: cluster})
 	manifests = slices.DeleteFunc(manifests, func(m format.Manifest) bool { return m.Branch > maxUnverifiedNumber })
 
 	last := 0

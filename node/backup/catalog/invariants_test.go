@@ -1,8 +1,11 @@
-package catalog
+package catalog_test
 
 import (
 	"slices"
 	"testing"
+
+	. "raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/nodetest/catalogtest"
 )
 
 // newDocExample builds the example from the package documentation. A@10 is a backup, and [11-20] is a delta:
@@ -10,25 +13,25 @@ import (
 //	branch 1:  A@10  [11-20]  [21-30]  gap  B@40  [41-50]
 //	branch 2:                 [21-25]  C@25  [26-28]
 func newDocExample(t *testing.T) fixture {
-	f := newFixture(t)
-	f.addBackup("A", "", 10, 3*day)
-	f.addDelta(11, 20)
-	f.addDelta(21, 30)
-	f.addBackup("B", "", 40, 2*day)
-	f.addDelta(41, 50)
+	f := catalogtest.New(t)
+	f.AddBackup("A", "", 10, 3*day)
+	f.AddDelta(11, 20)
+	f.AddDelta(21, 30)
+	f.AddBackup("B", "", 40, 2*day)
+	f.AddDelta(41, 50)
 
-	next := f.rolledBackTo(20)
-	next.addDelta(21, 25)
-	next.addBackup("C", "", 25, day)
-	next.addDelta(26, 28)
+	next := f.RolledBackTo(20)
+	next.AddDelta(21, 25)
+	next.AddBackup("C", "", 25, day)
+	next.AddDelta(26, 28)
 	return f
 }
 
-// FindRoute behaves as the table in the package documentation says. wantRoutes maps each restore request to a part of
+// FindRoute behaves as the table in the package documentation says. WantRoutes maps each restore request to a part of
 // the expected error, or to the expected route. For example, "c1-2: C+1=28" means branch 2 of cluster c1, backup C, and
 // 1 delta to reach revision 28.
 func TestRoutesInThePackageDocumentation(t *testing.T) {
-	newDocExample(t).wantRoutes(map[Point]string{
+	newDocExample(t).WantRoutes(map[Point]string{
 		{}:             "c1-2: C+1=28",
 		{Revision: 45}: "c1-1: B+1=45",
 		{Revision: 35}: "to revision 30:",
@@ -73,7 +76,7 @@ func TestCheckInvariantsDetectsViolations(t *testing.T) {
 		},
 		"the route leads to the end of branch 1, which was rolled back": {
 			corrupt: func(route *Route) {
-				route.Branch = route.catalog.Branches[0]
+				route.Branch = route.Catalog().Branches[0]
 				route.Revision = route.Branch.End.Revision
 			},
 			wantError: "replaces it",
@@ -85,7 +88,7 @@ func TestCheckInvariantsDetectsViolations(t *testing.T) {
 			must(t, route.CheckInvariants())
 
 			test.corrupt(&route)
-			wantContains(t, route.CheckInvariants(), test.wantError)
+			catalogtest.WantContains(t, route.CheckInvariants(), test.wantError)
 		})
 	}
 }

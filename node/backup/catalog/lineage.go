@@ -3,6 +3,9 @@ package catalog
 import (
 	"cmp"
 	"slices"
+	"strings"
+
+	"raftsman.dev/node/backup/format"
 )
 
 // Lineage is a group of related clusters, earlier clusters first. Every restore and recovery creates a new cluster ID,
@@ -92,7 +95,7 @@ func (c *Catalog) relatedClusters() []string {
 		for _, m := range b.Backups {
 			if !seen[m.Name] {
 				seen[m.Name] = true
-				ids = append(ids, replacedClusters(m)...)
+				ids = append(ids, ReplacedClusters(m)...)
 			}
 		}
 	}
@@ -112,14 +115,14 @@ func (l Lineage) DescribeBranch(b *Branch) string {
 		return "of a cluster that has never owned the location"
 	}
 
-	all := slices.DeleteFunc(branchesOf(l), func(other *Branch) bool { return other.summary.isGuest })
+	all := slices.DeleteFunc(BranchesOf(l), func(other *Branch) bool { return other.summary.isGuest })
 	if replacement := replacementOf(b, all); replacement != nil {
 		return "replaced by branch " + replacement.ID
 	}
 	if salvage := b.Salvage(); salvage != nil {
 		return "salvaged with " + salvage.Summary()
 	}
-	if len(unreplaced(all)) > 1 {
+	if len(Unreplaced(all)) > 1 {
 		return "one of several that were written at the same time"
 	}
 	return "the newest"
@@ -140,4 +143,18 @@ func union(lists ...[]string) []string {
 	ids := slices.Concat(lists...)
 	slices.Sort(ids)
 	return slices.Compact(ids)
+}
+
+// ReplacedClusters returns the IDs of the other clusters that preceded m's cluster. They come from two lists.
+// m.Replaces has the related branches that existed when m's branch began, by IDs of the form CLUSTER-NUMBER.
+// m.Abandoned has the clusters that a user has explicitly given up for m's cluster.
+func ReplacedClusters(m format.Manifest) []string {
+	var clusters []string
+	for id := range m.Replaces {
+		cluster, _, _ := strings.Cut(id, "-")
+		if cluster != m.ClusterID && format.IsClusterID(cluster) {
+			clusters = append(clusters, cluster)
+		}
+	}
+	return union(clusters, m.Abandoned)
 }

@@ -53,26 +53,13 @@ func (r Repository) PutDelta(
 	return d, nil
 }
 
-// CheckDelta downloads the delta and verifies its checksum. lost is set if the delta is missing, damaged or
-// inaccessible, and err is set if the object store fails in any other way.
-func (r Repository) CheckDelta(ctx context.Context, d format.Delta) (lost, err error) {
-	_, err = r.fetch(ctx, d)
-	if IsLost(err) {
-		return err, nil
-	}
-	if err == nil {
-		r.Verdicts.RecordUpload(d.Path, r.Now())
-	}
-	return nil, err
-}
-
-// fetch downloads a whole delta and verifies its checksum, so that no part of a damaged delta is ever used. For errors,
+// Fetch downloads a whole delta and verifies its checksum, so that no part of a damaged delta is ever used. For errors,
 // see Read.
-func (r Repository) fetch(ctx context.Context, d format.Delta) (fetched format.FetchedDelta, err error) {
+func (r Repository) Fetch(ctx context.Context, d format.Delta) (fetched format.FetchedDelta, err error) {
 	err = r.Read(ctx, d.Path, func(in io.Reader) error {
 		// Preallocate the buffer, because growing it would double the memory usage. Limit the allocation, because the
 		// size in the name may be forged.
-		object := bytes.NewBuffer(make([]byte, 0, min(d.Bytes, readAheadBytes)+bytes.MinRead))
+		object := bytes.NewBuffer(make([]byte, 0, min(d.Bytes, ReadAheadBytes)+bytes.MinRead))
 		_, err := object.ReadFrom(io.LimitReader(in, min(int64(d.Bytes)+1, format.MaxDeltaBytes)))
 		if err != nil {
 			return err
@@ -85,7 +72,7 @@ func (r Repository) fetch(ctx context.Context, d format.Delta) (fetched format.F
 
 // ReadHeader downloads the delta and returns its header.
 func (r Repository) ReadHeader(ctx context.Context, d format.Delta) (header format.DeltaHeader, err error) {
-	fetched, err := r.fetch(ctx, d)
+	fetched, err := r.Fetch(ctx, d)
 	if err != nil {
 		return format.DeltaHeader{}, err
 	}
@@ -104,12 +91,12 @@ func (r Repository) OpenDelta(f format.FetchedDelta, visit format.DeltaVisitor) 
 	return nil
 }
 
-// readAheadBytes limits the total size of the deltas that a replay or a check holds in memory. A single larger delta
+// ReadAheadBytes limits the total size of the deltas that a replay or a check holds in memory. A single larger delta
 // may exceed the limit.
-const readAheadBytes = 12 << 20
+const ReadAheadBytes = 12 << 20
 
 // FetchAll downloads the deltas and yields them in order, each with its download error. It reads ahead by up to
-// parallelReads deltas and readAheadBytes.
+// ParallelReads deltas and ReadAheadBytes.
 func (r Repository) FetchAll(ctx context.Context, deltas []format.Delta) iter.Seq2[format.FetchedDelta, error] {
 	type result struct {
 		fetched format.FetchedDelta
@@ -124,7 +111,7 @@ func (r Repository) FetchAll(ctx context.Context, deltas []format.Delta) iter.Se
 		start := func(i int) {
 			results[i] = make(chan result, 1)
 			go func() {
-				fetched, err := r.fetch(ctx, deltas[i])
+				fetched, err := r.Fetch(ctx, deltas[i])
 				fetched.Delta = deltas[i]
 				results[i] <- result{fetched: fetched, err: cmp.Or(err, ctx.Err())}
 			}()
@@ -135,9 +122,9 @@ func (r Repository) FetchAll(ctx context.Context, deltas []format.Delta) iter.Se
 		started, held := 0, int64(0)
 		for i, d := range deltas {
 			// Start as many downloads as the limits allow. Delta i is always started, however large it is.
-			for ; started < min(i+parallelReads, len(deltas)); started++ {
+			for ; started < min(i+ParallelReads, len(deltas)); started++ {
 				size := int64(deltas[started].Bytes)
-				if started > i && held+size > readAheadBytes {
+				if started > i && held+size > ReadAheadBytes {
 					break
 				}
 				held += size

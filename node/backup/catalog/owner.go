@@ -126,7 +126,7 @@ func (r Repository) putOwner(ctx context.Context, number int, o format.Ownership
 func (c *Catalog) setOwner(o format.Ownership) {
 	manifests := c.ownBackups()
 	if len(manifests) == 0 {
-		manifests = c.untrusted
+		manifests = c.Untrusted
 	}
 	c.isGuest = areOfGuest(manifests) && !o.Includes(c.Cluster)
 	c.owner = o
@@ -226,7 +226,7 @@ func (r Repository) PendingClaim(route *Route) time.Duration {
 	}
 
 	p, o := route.point, route.all[0].owner
-	branches := branchesOf(route.all)
+	branches := BranchesOf(route.all)
 	isNamed := p.Branch != "" || p.Backup != "" || p.Cluster == o.Cluster
 	isOfClaimant := func(b *Branch) bool { return b.Cluster == o.Cluster }
 	matters := slices.ContainsFunc(branches, isOfClaimant) && (route.Branch == nil || isOfClaimant(route.Branch))
@@ -257,4 +257,25 @@ func (r Repository) OwnerNotes(route *Route) []string {
 		return nil
 	}
 	return []string{note}
+}
+
+// IsGone reports whether the owner's branch current may prune the cluster c. A cluster is gone if it has recorded that,
+// or if a user has abandoned it. Any other cluster may come back, so it keeps its backups for the longest pause that a
+// living cluster could make.
+func (c *Catalog) IsGone(owner format.Ownership, current *Branch) bool {
+	c.setOwner(owner)
+	if len(c.Branches) == 0 || c.isGuest {
+		return false
+	}
+	lastStored := c.NewestBranch().LastStored()
+	if c.unreadableSince(lastStored) != nil { // the cluster may have written that object after its replacement
+		return false
+	}
+
+	former, _ := owner.FindFormer(c.Cluster)
+	if former.Stopped || current.hasAbandoned(c.Cluster) {
+		return true
+	}
+	silentSince := slices.MaxFunc([]time.Time{lastStored, former.Until}, time.Time.Compare)
+	return current.LastStored().Sub(silentSince) > c.longestPause()
 }

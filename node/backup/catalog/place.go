@@ -140,7 +140,7 @@ func (c *Catalog) place(fits func(*Branch) bool) Placement {
 	}
 
 	last := c.Branches[len(c.Branches)-1]
-	newest := unreplaced(c.Branches)
+	newest := Unreplaced(c.Branches)
 	if len(newest) == 1 && newest[0] == last && fits(last) {
 		return Placement{Number: last.Number, Branch: last}
 	}
@@ -241,7 +241,7 @@ func (r Repository) correctEnds(ctx context.Context, own *Catalog, b *Branch, m 
 
 	ends := map[string]format.End{}
 	maps.Copy(ends, m.Replaces)
-	for _, other := range branchesOf(lineage) {
+	for _, other := range BranchesOf(lineage) {
 		if b.isDowngradeOf(other) && len(ends) < format.MaxReplaced {
 			other.recordEnd(ends)
 		}
@@ -309,7 +309,7 @@ func (r Repository) unverifiedLineage(ctx context.Context, own *Catalog, m forma
 	if len(m.EarlierClusters()) == 0 && own.untrustedCount() == 0 {
 		return nil, nil
 	}
-	all, err := r.unverified().RecentCatalogs(ctx)
+	all, err := r.Unverified().RecentCatalogs(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -155,8 +155,8 @@ func (b *Branch) wasAbandonedAt(p Point, scope []*Branch) bool {
 // whyUnusable returns the reason why no branch contains the named backup.
 func whyUnusable(all []*Catalog, name string) error {
 	for _, c := range all {
-		if i := slices.IndexFunc(c.unreadable, func(u unreadableBackup) bool { return u.name == name }); i >= 0 {
-			return c.unreadable[i].err
+		if i := slices.IndexFunc(c.Unreadable, func(u UnreadableBackup) bool { return u.Name == name }); i >= 0 {
+			return c.Unreadable[i].Err
 		}
 	}
 	return errors.New("check its name, and whether it was pruned")
@@ -164,9 +164,9 @@ func whyUnusable(all []*Catalog, name string) error {
 
 // scope returns the branches that match p.Cluster and p.Branch. The result is not empty unless there is an error.
 func (r Repository) scope(all []*Catalog, p Point) ([]*Branch, error) {
-	everything := branchesOf(all)
+	everything := BranchesOf(all)
 	selected := slices.DeleteFunc(slices.Clone(all), func(c *Catalog) bool { return !c.isInLineageOf(p.Cluster) })
-	scope := slices.DeleteFunc(branchesOf(selected), func(b *Branch) bool { return p.Branch != "" && b.ID != p.Branch })
+	scope := slices.DeleteFunc(BranchesOf(selected), func(b *Branch) bool { return p.Branch != "" && b.ID != p.Branch })
 	if len(scope) == 0 {
 		return nil, fmt.Errorf("%s does not have the requested cluster or branch: choose one of these: %s",
 			r.Store, describe(everything))
@@ -181,29 +181,29 @@ func (r Repository) scope(all []*Catalog, p Point) ([]*Branch, error) {
 	isGuest := func(c *Catalog) bool { return c.isGuest }
 	isInDoubt := all[0].owner.Cluster == "" && slices.ContainsFunc(selected, isGuest)
 	owners := slices.DeleteFunc(selected, isGuest)
-	if isInDoubt || len(branchesOf(owners)) == 0 {
+	if isInDoubt || len(BranchesOf(owners)) == 0 {
 		return nil, fmt.Errorf("%s has backups of a cluster that is not known to have owned it (%s): %s: %s",
 			r.Store, DescribeOwner(all[0].owner), chooseBranch, describe(scope))
 	}
 	if p.Cluster != "" {
-		return branchesOf(owners), nil
+		return BranchesOf(owners), nil
 	}
 
 	// A time or a revision must not select between unrelated clusters, even if only one of them contains it. The user
 	// could otherwise get the wrong cluster's data without noticing. Only a takeover replaces an unrelated cluster.
-	candidates := branchesOf(owners)
+	candidates := BranchesOf(owners)
 	lineages := Lineages(owners)
 	if len(lineages) > 1 {
-		current := unreplaced(candidates)
+		current := Unreplaced(candidates)
 		lineages = slices.DeleteFunc(lineages, func(l Lineage) bool {
-			return !slices.ContainsFunc(branchesOf(l), func(b *Branch) bool { return slices.Contains(current, b) })
+			return !slices.ContainsFunc(BranchesOf(l), func(b *Branch) bool { return slices.Contains(current, b) })
 		})
 	}
 	if len(lineages) != 1 {
 		return nil, fmt.Errorf("%s has backups of several clusters that are unrelated: %s: %s",
-			r.Store, chooseBranch, describe(unreplaced(candidates)))
+			r.Store, chooseBranch, describe(Unreplaced(candidates)))
 	}
-	return branchesOf(lineages[0]), nil
+	return BranchesOf(lineages[0]), nil
 }
 
 // describeSigner describes the key that signed m, in the form that restore.publicKeys and the --public-key file accept.
@@ -220,7 +220,7 @@ func (r Repository) chooseNewest(all []*Catalog, scope []*Branch, p Point) (*Bra
 		return scope[0], nil
 	}
 
-	candidates := unreplaced(scope)
+	candidates := Unreplaced(scope)
 	// Suppose that the user asks for cluster A, and once made a test restore of A as cluster T. T is a successor of A,
 	// and neither replaces the other, because A kept running. If A was still written after T had ended, choose A,
 	// unless A has lost the location.
@@ -256,16 +256,16 @@ func (r Repository) checkSuccessors(all []*Catalog, b *Branch) error {
 		}
 
 		// Case 1: the cluster has a backup that would replace b if the user trusted its key.
-		if i := slices.IndexFunc(c.untrusted, b.mayBeContinuedBy); i >= 0 {
+		if i := slices.IndexFunc(c.Untrusted, b.mayBeContinuedBy); i >= 0 {
 			return fmt.Errorf("cluster %s in %s claims to continue cluster %s, but its backup %s %s: "+
 				"add the public key of that cluster, or, if the backup is forged, %s to %s",
-				c.Cluster, r.Store, b.Cluster, c.untrusted[i].Name, describeSigner(c.untrusted[i]), chooseBranch, b.ID)
+				c.Cluster, r.Store, b.Cluster, c.Untrusted[i].Name, describeSigner(c.Untrusted[i]), chooseBranch, b.ID)
 		}
 
 		// Case 2: the cluster has only deltas, and they are at least as new as b. Only a backup records where a cluster
 		// came from, so it may be a successor.
 		mayBeLater := func(other *Branch) bool {
-			return !b.Replaces(other) && !other.lastStored().Before(b.lastStored())
+			return !b.Replaces(other) && !other.LastStored().Before(b.LastStored())
 		}
 		if c.Cluster != b.Cluster && slices.ContainsFunc(c.Branches, mayBeLater) {
 			return fmt.Errorf("cluster %s in %s has a newer archive, and may continue cluster %s, "+
@@ -280,7 +280,7 @@ func (r Repository) checkSuccessors(all []*Catalog, b *Branch) error {
 // If b kept running after the backup, the backup belongs to a mere copy. The object store's clock must confirm that,
 // because the time in an untrusted manifest proves nothing.
 func (b *Branch) mayBeContinuedBy(m format.Manifest) bool {
-	isOlder := m.Started.Before(b.End.Time) && m.Stored.Before(b.lastStored())
+	isOlder := m.Started.Before(b.End.Time) && m.Stored.Before(b.LastStored())
 	return slices.Contains(m.EarlierClusters(), b.Cluster) && !isOlder
 }
 
@@ -324,7 +324,8 @@ func (b *Branch) hasRevision(revision int64) bool {
 	return began && revision <= b.End.Revision
 }
 
-func branchesOf(catalogs []*Catalog) []*Branch {
+// BranchesOf returns the branches of all catalogs.
+func BranchesOf(catalogs []*Catalog) []*Branch {
 	var all []*Branch
 	for _, c := range catalogs {
 		all = append(all, c.Branches...)

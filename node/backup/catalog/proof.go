@@ -14,17 +14,17 @@ import (
 )
 
 // A verified backup records in its manifest which periods of the archive it has proven, and which are damaged (see
-// survey.go). This file applies that record to a listing, so that a reader can omit a damaged period without
+// check.Survey). This file applies that record to a listing, so that a reader can omit a damaged period without
 // downloading its deltas.
 //
 // The record ages. Pruning deletes the start of the archive, and a user may delete the backup at which a proven period
 // starts. Branch.Proof therefore returns only the part that still applies.
 
-// newestProof returns the newest record among the backups of the given branch number, or the zero value. If a later
+// NewestProof returns the newest record among the backups of the given branch number, or the zero value. If a later
 // verification has failed at its start, the result has that reason in Unchecked. m is the newest verified backup.
-func newestProof(backups []format.Manifest, branch int) (proof format.Proof, m format.Manifest) {
+func NewestProof(backups []format.Manifest, branch int) (proof format.Proof, m format.Manifest) {
 	verified := filter(backups, func(m *format.Manifest) bool { return m.Branch == branch && m.Proof != nil })
-	slices.SortFunc(verified, compareBackups)
+	slices.SortFunc(verified, CompareBackups)
 
 	for _, m = range verified {
 		if !m.Proof.Time.IsZero() {
@@ -36,13 +36,13 @@ func newestProof(backups []format.Manifest, branch int) (proof format.Proof, m f
 }
 
 // noteRecordedDamage flags the backups that a verification could not load, and remembers the damaged periods for
-// eachDelta.
+// EachDelta.
 func (c *Catalog) noteRecordedDamage(backups []format.Manifest) {
 	c.recordedDamage = map[int][]format.Damage{}
 	for i, m := range backups {
 		damage, known := c.recordedDamage[m.Branch]
 		if !known {
-			proof, _ := newestProof(backups, m.Branch)
+			proof, _ := NewestProof(backups, m.Branch)
 			damage = proof.Damage
 			c.recordedDamage[m.Branch] = damage
 		}
@@ -58,9 +58,9 @@ func (c *Catalog) isRecordedDamage(delta format.Delta) bool {
 	return slices.ContainsFunc(c.recordedDamage[delta.Branch], func(d format.Damage) bool { return d.Covers(delta) })
 }
 
-// bases returns the own backups that the archive reaches back to, oldest first. An older backup, such as a manual
+// Bases returns the own backups that the archive reaches back to, oldest first. An older backup, such as a manual
 // backup whose deltas were pruned, can only be restored as it is.
-func (b *Branch) bases() []format.Manifest {
+func (b *Branch) Bases() []format.Manifest {
 	return slices.DeleteFunc(b.OwnBackups(), func(m format.Manifest) bool {
 		return b.firstDelta.Path == "" || m.Revision < b.firstDelta.Start.Revision
 	})
@@ -70,10 +70,10 @@ func (b *Branch) bases() []format.Manifest {
 // from its first to its last restorable time, and ends before any damage that the catalog knows of. The result is the
 // zero value if no backup was verified.
 func (b *Branch) Proof() format.Proof {
-	proof := b.retainedProof()
+	proof := b.RetainedProof()
 	proof.Proven = proof.Marked()
 	for _, d := range b.listedDamage() {
-		proof.Proven = endBefore(proof.Proven, d.Period)
+		proof.Proven = EndBefore(proof.Proven, d.Period)
 	}
 
 	for i, p := range proof.Proven {
@@ -100,10 +100,10 @@ func Summarize(proof format.Proof) admin.ArchiveProof {
 	return summary
 }
 
-// retainedProof returns the newest record without the parts that have been pruned or deleted.
-func (b *Branch) retainedProof() format.Proof {
-	recorded, verified := newestProof(b.Backups, b.Number)
-	bases := b.bases()
+// RetainedProof returns the newest record without the parts that have been pruned or deleted.
+func (b *Branch) RetainedProof() format.Proof {
+	recorded, verified := NewestProof(b.Backups, b.Number)
+	bases := b.Bases()
 	if len(bases) == 0 {
 		return format.Proof{}
 	}
@@ -128,7 +128,7 @@ func (b *Branch) retainedProof() format.Proof {
 		}
 		return !isAfter(d.Period, bases[0])
 	})
-	if compareBackups(verified, bases[0]) <= 0 { // the archive that could not be examined is pruned
+	if CompareBackups(verified, bases[0]) <= 0 { // the archive that could not be examined is pruned
 		proof.Unchecked = ""
 	}
 	return proof
@@ -139,9 +139,9 @@ func isAfter(p format.Period, m format.Manifest) bool {
 	return p.Last > m.Revision || (p.Last == m.Revision && p.Until.After(m.Started))
 }
 
-// endBefore shortens each proven period that overlaps the damage, so that it ends before the damage. The part after the
+// EndBefore shortens each proven period that overlaps the damage, so that it ends before the damage. The part after the
 // damage is dropped too, because it has not been replayed from a later backup.
-func endBefore(proven []format.Proven, damage format.Period) []format.Proven {
+func EndBefore(proven []format.Proven, damage format.Period) []format.Proven {
 	var remaining []format.Proven
 	for _, p := range proven {
 		if p.Overlaps(damage) {
@@ -157,11 +157,11 @@ func endBefore(proven []format.Proven, damage format.Period) []format.Proven {
 
 // listedDamage returns the periods of the own deltas that are suspect or missing.
 func (b *Branch) listedDamage() []format.Damage {
-	damage := b.missingPeriods()
+	damage := b.MissingPeriods()
 	var lastMark time.Time
 	for _, d := range b.OwnDeltas() {
 		if d.Suspect {
-			damage = append(damage, format.Damage{Period: lostWith(d, lastMark)})
+			damage = append(damage, format.Damage{Period: LostWith(d, lastMark)})
 		}
 		if d.Until != 0 {
 			lastMark = format.Second(d.Until)
@@ -170,9 +170,9 @@ func (b *Branch) listedDamage() []format.Damage {
 	return damage
 }
 
-// lostWith returns the period that cannot be restored without d. That includes the unmarked seconds since lastMark, the
+// LostWith returns the period that cannot be restored without d. That includes the unmarked seconds since lastMark, the
 // last mark before d, because their state follows only from the marks on both sides (see mark.go).
-func lostWith(d format.Delta, lastMark time.Time) format.Period {
+func LostWith(d format.Delta, lastMark time.Time) format.Period {
 	p := d.Period()
 	if !lastMark.IsZero() && lastMark.Before(p.From) {
 		p.From = lastMark.Add(time.Second)
@@ -180,14 +180,14 @@ func lostWith(d format.Delta, lastMark time.Time) format.Period {
 	return p
 }
 
-// missingPeriods returns what the deltas held that a later delta refers to as its predecessor, but that are neither
+// MissingPeriods returns what the deltas held that a later delta refers to as its predecessor, but that are neither
 // listed nor pruned. The catalog may omit the oldest deltas.
-func (b *Branch) missingPeriods() (missing []format.Damage) {
+func (b *Branch) MissingPeriods() (missing []format.Damage) {
 	listed := map[uint32]bool{}
 	for _, d := range b.Deltas {
 		listed[d.ID()] = true
 	}
-	prunedUpTo := b.prunedUpTo()
+	prunedUpTo := b.PrunedUpTo()
 
 	// before is the end of the deltas that the loop has passed.
 	before := format.End{Position: format.Position{Revision: prunedUpTo}}
@@ -216,7 +216,7 @@ func (b *Branch) missingPeriods() (missing []format.Damage) {
 // before damaged changes, but it continues past a damaged delta that holds only marks.
 func (b *Branch) describeDamagedTimes() string {
 	var texts []string
-	for _, d := range b.retainedProof().Damage {
+	for _, d := range b.RetainedProof().Damage {
 		if d.Snapshot == "" && d.First == d.Last {
 			texts = append(texts, d.Extent())
 		}
@@ -232,24 +232,11 @@ func (b *Branch) describeDamagedTimes() string {
 	return ", except for " + strings.Join(texts, " and ")
 }
 
-// recordedProblems describes the damaged periods that the verified backups have recorded. Check reads a damaged backup
-// again, and reports it by itself.
-func (c *Catalog) recordedProblems() (problems []string) {
-	for _, b := range c.Branches {
-		for _, d := range b.retainedProof().Damage {
-			if d.Snapshot == "" {
-				problems = append(problems, fmt.Sprintf("a verified backup of branch %s has found that %v", b.ID, d))
-			}
-		}
-	}
-	return problems
-}
-
 // CheckReplay returns an error if the replay from base would use changes that did not lead to the keys of a later
 // backup. Either those changes or that backup are wrong, so a point that specifies the base only gets a warning.
 func (route *Route) CheckReplay(base format.Manifest) (warnings []string, _ error) {
 	replayed := format.Period{First: base.Revision, Last: route.Revision}
-	for _, d := range route.Branch.retainedProof().Damage {
+	for _, d := range route.Branch.RetainedProof().Damage {
 		if !d.Mismatch || !d.Overlaps(replayed) {
 			continue
 		}

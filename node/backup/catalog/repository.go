@@ -15,9 +15,9 @@ import (
 	"raftsman.dev/node/shell"
 )
 
-// parallelReads is the number of objects that are downloaded concurrently. Most objects are small, so the download time
+// ParallelReads is the number of objects that are downloaded concurrently. Most objects are small, so the download time
 // is dominated by the object store's latency.
-const parallelReads = 16
+const ParallelReads = 16
 
 // ErrMissing is wrapped by the errors for an object that does not exist.
 var ErrMissing = errors.New("the object is missing")
@@ -26,10 +26,11 @@ var ErrMissing = errors.New("the object is missing")
 // in the format of another release. Retrying does not help, but the caller may be able to use another object.
 func IsLost(err error) bool {
 	cannotBeDecoded := errors.Is(err, format.ErrDamaged) || errors.Is(err, etcdfile.ErrTooNew)
-	return errors.Is(err, ErrMissing) || isInaccessible(err) || cannotBeDecoded || format.IsOtherFormat(err)
+	return errors.Is(err, ErrMissing) || IsInaccessible(err) || cannotBeDecoded || format.IsOtherFormat(err)
 }
 
-func isInaccessible(err error) bool { return errors.Is(err, objectstore.ErrInaccessible) }
+// IsInaccessible reports whether err means that access to one particular object was denied or has failed.
+func IsInaccessible(err error) bool { return errors.Is(err, objectstore.ErrInaccessible) }
 
 // Repository is a backup location, together with the keys for its backups and archives.
 type Repository struct {
@@ -54,17 +55,17 @@ func (r Repository) Now() time.Time {
 // Location returns the URL of the backup's snapshot.
 func (r Repository) Location(m format.Manifest) string { return r.URL(m.DataPath()) }
 
-// listCommand returns the shell command that lists the repository's backups, for use in messages.
-func (r Repository) listCommand() string {
+// ListCommand returns the shell command that lists the repository's backups, for use in messages.
+func (r Repository) ListCommand() string {
 	return "raftsman backup list --from " + shell.Quote(r.Store.Location())
 }
 
 // URL returns the object's full URL or path, for use in messages.
 func (r Repository) URL(object string) string { return r.Store.String() + "/" + object }
 
-// unverified returns a copy of r that does not verify signatures. A writer uses it to read related clusters, because
+// Unverified returns a copy of r that does not verify signatures. A writer uses it to read related clusters, because
 // each cluster may have its own signing key.
-func (r Repository) unverified() Repository {
+func (r Repository) Unverified() Repository {
 	r.Keys.SigningKey = nil
 	r.Keys.PublicKeys = nil
 	return r
@@ -97,13 +98,13 @@ func isClusterDir(o objectstore.Object) bool { return o.IsDir && format.IsCluste
 func (r Repository) Read(ctx context.Context, object string, use func(io.Reader) error) error {
 	err := useObject(ctx, r.Store.Get, object, use)
 	rejected := errors.Is(err, format.ErrDamaged) || errors.Is(err, format.ErrUntrusted) || format.IsOtherFormat(err)
-	if rejected || isInaccessible(err) {
+	if rejected || IsInaccessible(err) {
 		originalErr := useObject(ctx, r.Store.GetOriginal, object, use)
 		switch {
 		case originalErr == nil:
 			r.Progress.Printf("%s was overwritten: using its original version", r.URL(object))
 			return nil
-		case isInaccessible(err):
+		case IsInaccessible(err):
 			// Print nothing: an inaccessible object has rarely been overwritten, and often many objects are affected.
 		case !IsLost(originalErr) && !errors.Is(originalErr, format.ErrUntrusted):
 			r.Progress.Printf("cannot read an earlier version of %s: %v", r.URL(object), originalErr)
@@ -138,3 +139,11 @@ func useObject(ctx context.Context, get getter, object string, use func(io.Reade
 
 	return use(in)
 }
+
+// Interrupter returns a writer that discards its input, and fails once ctx is done. Add it to a copy from a local
+// directory, because file reads do not observe the context.
+func Interrupter(ctx context.Context) io.Writer { return interrupter{ctx} }
+
+type interrupter struct{ ctx context.Context }
+
+func (i interrupter) Write(p []byte) (int, error) { return len(p), i.ctx.Err() }

@@ -180,7 +180,7 @@ func (r Repository) eachStored(
 					visit(path.Join(dir, o.Name), o.Modified)
 				}
 			})
-			if err != nil && !isInaccessible(err) {
+			if err != nil && !IsInaccessible(err) {
 				return fmt.Errorf("%w: %w", ErrUnreachable, err)
 			}
 		}

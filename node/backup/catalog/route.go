@@ -58,12 +58,12 @@ func (r Repository) FindRouteIn(ctx context.Context, p Point, earlierDeltas int)
 		return Route{}, fmt.Errorf("%w: %w", ErrUnreachable, err)
 	}
 	for _, c := range all {
-		if n := len(c.unreadable); n > 0 {
-			r.Progress.Printf("%d manifests of cluster %s cannot be used: run `%s`", n, c.Cluster, r.listCommand())
+		if n := len(c.Unreadable); n > 0 {
+			r.Progress.Printf("%d manifests of cluster %s cannot be used: run `%s`", n, c.Cluster, r.ListCommand())
 		}
 	}
 
-	if len(branchesOf(all)) == 0 {
+	if len(BranchesOf(all)) == 0 {
 		return Route{}, r.ExplainNoBackup(ctx, all)
 	}
 	route := Route{point: p, all: all}
@@ -96,7 +96,7 @@ func (r Repository) findState(ctx context.Context, route *Route, p Point) error 
 		route.Revision = state.revision
 		route.Time = p.Time.UTC()
 		route.Users = state.users
-		if IsLost(err) && len(route.Branch.retainedProof().Damage) > 0 {
+		if IsLost(err) && len(route.Branch.RetainedProof().Damage) > 0 {
 			return fmt.Errorf("%w: %s", err, route.Branch)
 		}
 		return err
@@ -152,7 +152,7 @@ func (route *Route) unreadableIn(c *Catalog) error {
 	}
 
 	// An ancestor that could not be listed does not block the restore. Route.Unused reports it instead.
-	if c.listErr != nil && route.descendsFrom(c.Cluster) {
+	if c.ListErr != nil && route.descendsFrom(c.Cluster) {
 		return nil
 	}
 
@@ -163,7 +163,7 @@ func (route *Route) unreadableIn(c *Catalog) error {
 
 	// Copying a location changes the order in which its objects were stored. However, an object is always stored after
 	// the state that it holds, so only an object from before the end of the branch is certainly older.
-	return cmp.Or(c.unreadableSince(route.Branch.lastStored()), c.otherFormatSince(route.Branch.End.Time))
+	return cmp.Or(c.unreadableSince(route.Branch.LastStored()), c.otherFormatSince(route.Branch.End.Time))
 }
 
 func (route *Route) descendsFrom(cluster string) bool {
@@ -210,7 +210,7 @@ func (route *Route) findBases(p Point) error {
 
 // lineage returns all branches of the route's cluster and its related clusters.
 func (route *Route) lineage() []*Branch {
-	return branchesOf(slices.DeleteFunc(slices.Clone(route.all), func(c *Catalog) bool {
+	return BranchesOf(slices.DeleteFunc(slices.Clone(route.all), func(c *Catalog) bool {
 		return c.lineage != route.catalog.lineage
 	}))
 }
@@ -236,11 +236,11 @@ func (route *Route) advice(upTo int64) string {
 }
 
 // MarkLost records that the object is unusable, so that Refuse does not suggest a state that depends on it.
-func (route *Route) MarkLost(object string) { route.catalog.setSuspect(map[string]bool{object: true}) }
+func (route *Route) MarkLost(object string) { route.catalog.SetSuspect(map[string]bool{object: true}) }
 
 // KnownRevision returns the highest revision of any cluster in the repository.
 func (route *Route) KnownRevision() (known int64) {
-	for _, b := range branchesOf(route.all) {
+	for _, b := range BranchesOf(route.all) {
 		known = max(known, b.End.Revision)
 	}
 	return known

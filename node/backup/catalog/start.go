@@ -24,7 +24,7 @@ type Start struct {
 // The first base is the oldest backup that the archive reaches back to. An older backup, such as a manual backup whose
 // deltas were pruned, can only be restored as it is.
 func (c *Catalog) StartOf(b *Branch) Start {
-	firstDelta, hasArchive := c.firstDeltas[b.Number]
+	firstDelta, hasArchive := c.FirstDeltas[b.Number]
 	isBase := func(m format.Manifest) bool { return !m.Suspect && m.Revision >= firstDelta.Start.Revision }
 	i := slices.IndexFunc(b.Backups, isBase)
 	if !hasArchive || i < 0 {
@@ -36,7 +36,7 @@ func (c *Catalog) StartOf(b *Branch) Start {
 		Time:    c.firstMarks.after(base, b.Number),
 		objects: []string{format.ManifestPath(c.Cluster, base.Name), firstDelta.Path},
 	}
-	for _, d := range b.retainedProof().Damage {
+	for _, d := range b.RetainedProof().Damage {
 		if d.Snapshot == "" && !start.Time.IsZero() {
 			start.Time = b.firstTimeAfter(d, start.Time)
 		}

@@ -38,10 +38,10 @@ func (r Repository) DeltasAfter(
 // CheckEnd returns an error if an object that cannot be used may continue the cluster's history beyond b, which is nil
 // if the catalog has no branch.
 func (c *Catalog) CheckEnd(b *Branch) error {
-	isLater := func(m format.Manifest) bool { return b == nil || m.Stored.After(b.lastStored()) }
-	if i := slices.IndexFunc(c.untrusted, isLater); i >= 0 {
+	isLater := func(m format.Manifest) bool { return b == nil || m.Stored.After(b.LastStored()) }
+	if i := slices.IndexFunc(c.Untrusted, isLater); i >= 0 {
 		return fmt.Errorf("backup %s of cluster %s %s: add that cluster's key to the trusted public keys",
-			c.untrusted[i].Name, c.Cluster, describeSigner(c.untrusted[i]))
+			c.Untrusted[i].Name, c.Cluster, describeSigner(c.Untrusted[i]))
 	}
 	if b == nil {
 		return nil

@@ -17,7 +17,7 @@ import (
 //
 //	restore of the newest state  fails if the object is newer than all usable objects of the branch
 //	any other restore            reports the object if it is newer than the restored state
-//	Check                        reports the object
+//	a check                      reports the object
 //	pruning                      deletes nothing from the cluster
 //
 // Two places are exceptions. Objects in the data directory count only through a manifest, and no release may store a
@@ -63,7 +63,7 @@ func (r Repository) addUnknown(
 	name := path.Join(dir, o.Name)
 	if o.IsDir {
 		err := r.each(ctx, name, func(inner objectstore.Object) error { return r.addUnknown(ctx, u, name, inner, nil) })
-		if !isInaccessible(err) {
+		if !IsInaccessible(err) {
 			return err
 		}
 		o.Modified = r.Now() // the directory may hold anything
@@ -122,15 +122,15 @@ func (c *Catalog) describeUnknown(since time.Time) (notes []string) {
 	return notes
 }
 
-// otherFormatError returns an error if the cluster has a manifest or another object that only a different release can
+// OtherFormatError returns an error if the cluster has a manifest or another object that only a different release can
 // read. Such an object may depend on any other object of the cluster.
-func (c *Catalog) otherFormatError() error { return c.otherFormatSince(time.Time{}) }
+func (c *Catalog) OtherFormatError() error { return c.otherFormatSince(time.Time{}) }
 
-// otherFormatSince is like otherFormatError, but considers only the objects that were stored at or after t.
+// otherFormatSince is like OtherFormatError, but considers only the objects that were stored at or after t.
 func (c *Catalog) otherFormatSince(t time.Time) error {
-	for _, u := range c.unreadable {
-		if format.IsOtherFormat(u.err) && !u.stored.Before(t) {
-			return u.err
+	for _, u := range c.Unreadable {
+		if format.IsOtherFormat(u.Err) && !u.Stored.Before(t) {
+			return u.Err
 		}
 	}
 	return c.unknown.since(t)
@@ -140,7 +140,7 @@ func (c *Catalog) otherFormatSince(t time.Time) error {
 // different release can read, it adds that those objects were not searched.
 func withOtherFormats(err error, all []*Catalog) error {
 	for _, c := range all {
-		if other := c.otherFormatError(); other != nil && !format.IsOtherFormat(err) {
+		if other := c.OtherFormatError(); other != nil && !format.IsOtherFormat(err) {
 			return fmt.Errorf("%w; not searched: %w", err, other)
 		}
 	}

@@ -204,7 +204,7 @@ func (route *Route) alternativesToSalvage() (notes []string) {
 	related := slices.DeleteFunc(slices.Clone(route.all), func(c *Catalog) bool {
 		return c.lineage == route.catalog.lineage || !c.isInLineageOf(salvage.Cluster)
 	})
-	for _, b := range unreplaced(branchesOf(related)) {
+	for _, b := range Unreplaced(BranchesOf(related)) {
 		if salvage.Inconsistent || b.End.Revision > route.Revision {
 			notes = append(notes, fmt.Sprintf("%v, and may have data that the salvaged backup lacks", b))
 		}
@@ -294,7 +294,7 @@ func (route *Route) successorOf(ancestor string) (successor string, inherited in
 	if m := route.Branch.firstOwnBackup(); m.ClusterID == successor {
 		return successor, m.Inherited
 	}
-	for _, b := range branchesOf(route.all) {
+	for _, b := range BranchesOf(route.all) {
 		if b.Cluster == successor && len(b.Backups) > 0 {
 			return successor, b.Backups[0].Inherited
 		}
@@ -307,22 +307,22 @@ func (c *Catalog) describeUnusable(after time.Time) []string {
 	var notes []string
 	if c.untrustedCount() > 0 {
 		notes = append(notes, fmt.Sprintf("%d backups and %d deltas of cluster %s are not signed by the given keys",
-			len(c.untrusted), c.untrustedDeltas, c.Cluster))
+			len(c.Untrusted), c.untrustedDeltas, c.Cluster))
 	}
 
-	if c.listErr != nil {
-		notes = append(notes, fmt.Sprintf("cluster %s cannot be listed: %v", c.Cluster, c.listErr))
+	if c.ListErr != nil {
+		notes = append(notes, fmt.Sprintf("cluster %s cannot be listed: %v", c.Cluster, c.ListErr))
 	}
 
 	after = after.Truncate(time.Second) // the object store's times may be whole seconds
-	for _, u := range c.unreadable {
-		if !u.stored.Before(after) {
-			notes = append(notes, fmt.Sprintf("backup %s of cluster %s cannot be read: %v", u.name, c.Cluster, u.err))
+	for _, u := range c.Unreadable {
+		if !u.Stored.Before(after) {
+			notes = append(notes, fmt.Sprintf("backup %s of cluster %s cannot be read: %v", u.Name, c.Cluster, u.Err))
 		}
 	}
 	notes = append(notes, c.describeUnknown(after)...)
 
-	for _, o := range c.orphans {
+	for _, o := range c.Orphans {
 		if format.IsSnapshot(o.Name) && !o.Modified.Before(after) {
 			notes = append(notes, fmt.Sprintf("snapshot %s of cluster %s has no manifest", o.Name, c.Cluster))
 		}

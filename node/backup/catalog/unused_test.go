@@ -1,10 +1,13 @@
-package catalog
+package catalog_test
 
 import (
 	"fmt"
 	"strings"
 	"testing"
 	"time"
+
+	. "raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/nodetest/catalogtest"
 )
 
 // Two clusters take turns, and each promotion starts a branch. A restore warns only about writes that it lacks.
@@ -28,17 +31,17 @@ func TestUnusedAfterSwitchovers(t *testing.T) {
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f := newFixture(t)
+			f := catalogtest.New(t)
 			clusters := []string{testCluster, otherCluster}
 			for i, turn := range c.turns {
 				if i > 0 {
-					f.ancestors = []string{f.cluster}
-					f.cluster = clusters[i%2]
-					f.branch = i/2 + 1
-					f.inherited = turn.inherited
-					f = f.withReplacedBranches()
+					f.Ancestors = []string{f.Cluster}
+					f.Cluster = clusters[i%2]
+					f.Branch = i/2 + 1
+					f.Inherited = turn.inherited
+					f = f.WithReplacedBranches()
 				}
-				f.addBackup(fmt.Sprint("b", i), "", turn.end, day-time.Duration(i)*time.Hour)
+				f.AddBackup(fmt.Sprint("b", i), "", turn.end, day-time.Duration(i)*time.Hour)
 			}
 
 			route, err := f.FindRoute(t.Context(), Point{Backup: fmt.Sprint("b", len(c.turns)-1)})
@@ -48,7 +51,7 @@ func TestUnusedAfterSwitchovers(t *testing.T) {
 				t.Errorf("Unused = %q, want %d warnings", unused, want)
 			}
 			for _, part := range c.want {
-				wantContains(t, strings.Join(unused, "; "), part)
+				catalogtest.WantContains(t, strings.Join(unused, "; "), part)
 			}
 		})
 	}

@@ -13,7 +13,7 @@
 //	CLUSTER/backups/NAME.json        Manifest
 //	CLUSTER/data/NAME-RANDOM.db.zst  the backup's snapshot, in etcd's format (package etcdfile)
 //	CLUSTER/data/NAME-RANDOM.db.zst-deleting.tmp0
-//	                                 an empty tombstone, while the backup is being deleted (package catalog)
+//	                                 an empty tombstone, while the backup is being deleted (package prune)
 //	CLUSTER/archive/BRANCH-FIRST-LAST-FROM-UNTIL-FIELDS.vVERSION.delta
 //	                                 a delta of the archive
 //	owners/NUMBER.json               Ownership, sealed like a manifest; the highest number is in force

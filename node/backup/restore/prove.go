@@ -7,13 +7,14 @@ import (
 	"time"
 
 	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/check"
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/store/kv"
 )
 
 // This file tests point-in-time recovery. It loads a backup, replays the archive as a restore does, and compares the
-// keys with the checksum of a later backup. A catalog.Survey chooses these runs of backups, and collects the results.
+// keys with the checksum of a later backup. A check.Survey chooses these runs of backups, and collects the results.
 
 // ProveArchive tests the archive before m, a new backup whose manifest is not written yet, in a temporary directory
 // below scratch. It continues where the previous verified backup has ended. It returns nil if there is no archive.
@@ -25,12 +26,12 @@ func ProveArchive(
 ) *format.Proof {
 	startOver := false
 	for attempt := 1; ; attempt++ {
-		s, err := from.SurveyBefore(ctx, m, startOver)
-		if errors.Is(err, catalog.ErrNoArchive) {
+		s, err := check.SurveyBefore(ctx, from, m, startOver)
+		if errors.Is(err, check.ErrNoArchive) {
 			return nil
 		}
 		if err != nil {
-			return &format.Proof{Unchecked: catalog.DescribeUnchecked(err)}
+			return &format.Proof{Unchecked: check.DescribeUnchecked(err)}
 		}
 
 		p := prover{
@@ -59,7 +60,7 @@ func ProveArchive(
 
 // proveBranch tests the whole archive of b up to its newest backup, regardless of earlier results.
 func (r restorer) proveBranch(ctx context.Context, b *catalog.Branch, scratch string) (format.Proof, error) {
-	s, err := r.SurveyBranch(ctx, b)
+	s, err := check.SurveyBranch(ctx, r.Repository, b)
 	if err != nil {
 		return format.Proof{}, err
 	}
@@ -75,7 +76,7 @@ func (r restorer) proveBranch(ctx context.Context, b *catalog.Branch, scratch st
 // prover replays the runs of a survey.
 type prover struct {
 	restorer
-	survey   *catalog.Survey
+	survey   *check.Survey
 	scratch  string
 	deadline time.Time
 	// mayRetry is set if the caller starts over after an error for which catalog.IsLost is true.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/check"
 	"raftsman.dev/node/backup/etcdfile"
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/newcluster"
@@ -22,7 +23,7 @@ import (
 
 // Verified is the result of Verify.
 type Verified struct {
-	catalog.Findings
+	check.Findings
 	// Backup is the backup whose keys were compared with the original member's checksum. Restored is the state that
 	// replaying the archive produced.
 	Backup   format.Manifest
@@ -59,12 +60,12 @@ func (r restorer) verifyOnce(ctx context.Context, p catalog.Point, scratch strin
 	route, restoreErr := r.FindRoute(ctx, p)
 
 	// Check the objects even if FindRoute has failed, because the findings may explain the failure. FindRoute sets
-	// route.Branch as soon as it has chosen a branch, even if it then returns an error. Check also changes the route:
+	// route.Branch as soon as it has chosen a branch, even if it then returns an error. Checking changes the route:
 	// it flags damaged objects as Suspect in the catalogs that the route points to, and verifyRoute reads those flags.
 	var v Verified
 	if p.Backup == "" && route.Branch != nil {
 		var err error
-		if v.Findings, err = r.Check(ctx, route.CatalogsFor(p), catalog.ReadEverything); err != nil {
+		if v.Findings, err = check.Catalogs(ctx, r.Repository, route.CatalogsFor(p), check.ReadEverything); err != nil {
 			return v, err
 		}
 	}

@@ -73,7 +73,7 @@ func (t *Transport) followMove(ctx context.Context, kind uint8, id raft.MemberID
 // verifyAddress waits until the peer, which has given answer at an unknown address, also answers at a known one. It
 // then records the peer's identity. If a different incarnation answers there, the error ends the connection.
 func (p *peer) verifyAddress(ctx context.Context, answer hello) error {
-	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
+	for range wait.Backoff(ctx, minBackoff, maxBackoff) {
 		address, incarnation := p.t.findAt(ctx, p.id, p.knownAddresses(ctx, answer.unknownAddress))
 		if incarnation != 0 {
 			p.t.setMovedTo(p.id, "")
@@ -87,11 +87,8 @@ func (p *peer) verifyAddress(ctx context.Context, answer hello) error {
 			p.incarnation.Store(uint64(incarnation))
 			return nil
 		}
-
-		if err := wait.Sleep(ctx, backoff); err != nil {
-			return err
-		}
 	}
+	return ctx.Err()
 }
 
 // knownAddresses returns the dialed address if discovery lists it now, and otherwise the peer's addresses in the

@@ -1,4 +1,4 @@
-package catalog
+package check
 
 import (
 	"cmp"
@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/store/kv"
 )
@@ -37,7 +38,7 @@ const (
 // Survey is a verification in progress.
 type Survey struct {
 	// Branch holds at least the deltas that the runs need.
-	Branch *Branch
+	Branch *catalog.Branch
 	// continues is set if the survey starts where an earlier verification has ended.
 	continues bool
 	// backups are the backups that no run has passed yet, oldest first.
@@ -54,13 +55,13 @@ type Survey struct {
 
 // SurveyBranch starts a verification of the whole archive of b, which must come from a full listing. It ignores the
 // results of earlier verifications. It returns an error if the object store fails.
-func (r Repository) SurveyBranch(ctx context.Context, b *Branch) (*Survey, error) {
-	s := &Survey{Branch: b, backups: b.bases(), reported: b.retainedProof().Damage}
-	return s, r.readDeltas(ctx, s)
+func SurveyBranch(ctx context.Context, r catalog.Repository, b *catalog.Branch) (*Survey, error) {
+	s := &Survey{Branch: b, backups: b.Bases(), reported: b.RetainedProof().Damage}
+	return s, readDeltas(ctx, r, s)
 }
 
 // readDeltas reads each delta between the survey's first and last backup, and records those that cannot be used.
-func (r Repository) readDeltas(ctx context.Context, s *Survey) error {
+func readDeltas(ctx context.Context, r catalog.Repository, s *Survey) error {
 	s.proof.Time = r.Now()
 	if len(s.backups) == 0 {
 		return nil
@@ -85,7 +86,7 @@ func (r Repository) readDeltas(ctx context.Context, s *Survey) error {
 		meter.Add(1)
 	}
 
-	for _, d := range s.Branch.missingPeriods() {
+	for _, d := range s.Branch.MissingPeriods() {
 		if span.Overlaps(d.Period) {
 			s.missesDeltas = s.missesDeltas || !s.wasReported(d)
 			s.AddDamage(d)
@@ -107,9 +108,9 @@ func checkHeader(h format.DeltaHeader, _ iter.Seq2[kv.KeyValue, error]) error {
 // noteDelta records the result of reading d. It returns err if that is a failure of the object store.
 func (s *Survey) noteDelta(d format.Delta, err error) error {
 	switch {
-	case IsLost(err):
-		s.missesDeltas = s.missesDeltas || errors.Is(err, ErrMissing)
-		s.AddDamage(format.Damage{Period: lostWith(d, s.proof.LastMark), Reason: err.Error()})
+	case catalog.IsLost(err):
+		s.missesDeltas = s.missesDeltas || errors.Is(err, catalog.ErrMissing)
+		s.AddDamage(format.Damage{Period: catalog.LostWith(d, s.proof.LastMark), Reason: err.Error()})
 	case errors.Is(err, format.ErrKey):
 		s.undecrypted = append(s.undecrypted, d.Period())
 		s.LeaveUnchecked(err)
@@ -150,7 +151,7 @@ func (s *Survey) connects(deltas []format.Delta, from, to format.Manifest) bool 
 		return d.Snapshot == "" && step.Overlaps(d.Period)
 	})
 
-	_, reached := Chain(deltas, from.Revision, to.Revision)
+	_, reached := catalog.Chain(deltas, from.Revision, to.Revision)
 	return reached >= to.Revision && !isDamaged && !slices.ContainsFunc(s.undecrypted, step.Overlaps)
 }
 
@@ -192,7 +193,7 @@ func (s *Survey) AddDamage(d format.Damage) {
 	d.Reason = admin.Shorten(d.Reason, maxReasonBytes)
 	d.Known = s.wasReported(d)
 	if d.Snapshot == "" {
-		s.proof.Proven = endBefore(s.proof.Proven, d.Period)
+		s.proof.Proven = catalog.EndBefore(s.proof.Proven, d.Period)
 	}
 
 	// Consecutive deltas form one damaged period.
@@ -246,7 +247,7 @@ func (s *Survey) limitDamage() {
 	dropped := slices.IndexFunc(damage[:2], func(d format.Damage) bool { return d.Snapshot != "" })
 	if dropped < 0 {
 		damage[0] = mergeDamage(damage[0], damage[1])
-		s.proof.Proven = endBefore(s.proof.Proven, damage[0].Period)
+		s.proof.Proven = catalog.EndBefore(s.proof.Proven, damage[0].Period)
 		dropped = 1
 	}
 	s.proof.Damage = slices.Delete(damage, dropped, dropped+1)

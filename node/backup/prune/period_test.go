@@ -1,4 +1,4 @@
-package catalog
+package prune_test
 
 import (
 	"fmt"
@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/backup/prune"
+	"raftsman.dev/node/nodetest/catalogtest"
 )
 
 // agedBackup describes a backup of the cluster that newAged builds.
@@ -27,38 +29,38 @@ func revisionAt(daysOld int) int64 { return int64(10 + agedDays - daysOld) }
 // newAged returns the location of a cluster that has archived one write a day, and has taken an automatic backup every
 // ten days. It adds the given backups, which are named "s" and their age.
 func newAged(t *testing.T, scheduled ...agedBackup) fixture {
-	f := newFixture(t)
-	f.sameClocks = true
+	f := catalogtest.New(t)
+	f.SameClocks = true
 
 	var previous *format.Delta
 	for daysOld := agedDays; daysOld >= 0; daysOld-- {
 		revision, age := revisionAt(daysOld), time.Duration(daysOld)*day
 		if daysOld%10 == 0 {
-			f.addBackup(fmt.Sprint("a", daysOld), format.AnySchedule, revision, age)
+			f.AddBackup(fmt.Sprint("a", daysOld), format.AnySchedule, revision, age)
 		}
 
-		d, err := f.PutDelta(t.Context(), f.cluster, f.branch, previous, f.draft(revision+1, revision+1))
+		d, err := f.PutDelta(t.Context(), f.Cluster, f.Branch, previous, f.Draft(revision+1, revision+1))
 		must(t, err)
-		must(t, os.Chtimes(f.file(d.Path), f.now, f.now.Add(-age)))
+		must(t, os.Chtimes(f.File(d.Path), f.Began, f.Began.Add(-age)))
 		previous = &d
 	}
 
 	for _, b := range scheduled {
 		writer := f
-		writer.keep = b.keep
-		writer.addBackup(fmt.Sprint("s", b.daysOld), b.schedule, revisionAt(b.daysOld), time.Duration(b.daysOld)*day)
+		writer.Keep = b.keep
+		writer.AddBackup(fmt.Sprint("s", b.daysOld), b.schedule, revisionAt(b.daysOld), time.Duration(b.daysOld)*day)
 	}
 	return f
 }
 
 // wantArchiveSince checks that the archive of newAged starts the given number of days ago, and has no problems.
-func (f fixture) wantArchiveSince(daysOld int) {
-	f.t.Helper()
-	if got := revisionAt(0) - f.catalog().Branches[0].Deltas[0].Start.Revision; got != int64(daysOld) {
-		f.t.Errorf("the archive covers %d days, want %d", got, daysOld)
+func wantArchiveSince(f fixture, daysOld int) {
+	f.T.Helper()
+	if got := revisionAt(0) - f.List().Branches[0].Deltas[0].Start.Revision; got != int64(daysOld) {
+		f.T.Errorf("the archive covers %d days, want %d", got, daysOld)
 	}
-	if findings, _ := f.check(0); len(findings.Problems) > 0 {
-		f.t.Errorf("Problems = %q, want none", findings.Problems)
+	if findings, _ := f.Check(0); len(findings.Problems) > 0 {
+		f.T.Errorf("Problems = %q, want none", findings.Problems)
 	}
 }
 
@@ -96,11 +98,11 @@ func TestLeaderPrunesForAStoppedSchedule(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f := newAged(t, test.backups...)
-			_, err := f.pruneAsLeader(8 * day)
+			_, err := pruneAsLeader(f, 8*day)
 			must(t, err)
 
-			f.wantArchiveSince(test.wantDays)
-			if got := strings.Count(f.names(format.ManifestDir), "s"); got != len(test.backups) {
+			wantArchiveSince(f, test.wantDays)
+			if got := strings.Count(f.Names(format.ManifestDir), "s"); got != len(test.backups) {
 				t.Errorf("%d scheduled backups remain, want %d", got, len(test.backups))
 			}
 		})
@@ -112,30 +114,30 @@ func TestLeaderPrunesForAStoppedSchedule(t *testing.T) {
 func TestScheduleResumesAfterTheLeaderHasPruned(t *testing.T) {
 	keep := format.Keep{Count: 2}
 	f := newAged(t, agedBackup{192, "own", keep}, agedBackup{191, "own", keep})
-	_, err := f.pruneAsLeader(8 * day)
+	_, err := pruneAsLeader(f, 8*day)
 	must(t, err)
 
-	f.keep = keep
-	f.prune(f.addBackup("x", "own", revisionAt(2), 2*day), keep.Count)
-	f.wantBackups("a0 a10 a20 a30 a40 s191 x")
-	f.wantArchiveSince(40)
+	f.Keep = keep
+	f.Prune(f.AddBackup("x", "own", revisionAt(2), 2*day), keep.Count)
+	f.WantBackups("a0 a10 a20 a30 a40 s191 x")
+	wantArchiveSince(f, 40)
 
-	f.prune(f.addBackup("y", "own", revisionAt(1), day), keep.Count)
-	f.wantBackups("a0 x y")
-	f.wantArchiveSince(2)
+	f.Prune(f.AddBackup("y", "own", revisionAt(1), day), keep.Count)
+	f.WantBackups("a0 x y")
+	wantArchiveSince(f, 2)
 }
 
 // Only a stopped schedule explains why the deltas after a scheduled backup are gone.
 func TestLostStartOfTheArchiveIsReported(t *testing.T) {
 	keep := format.Keep{Count: 2}
 	f := newAged(t, agedBackup{12, "own", keep})
-	f.keep = keep
-	f.prune(f.addBackup("x", "own", revisionAt(1), day), keep.Count)
-	f.wantArchiveSince(12)
+	f.Keep = keep
+	f.Prune(f.AddBackup("x", "own", revisionAt(1), day), keep.Count)
+	wantArchiveSince(f, 12)
 
-	must(t, os.Remove(f.file(f.catalog().Branches[0].Deltas[0].Path)))
-	findings, _ := f.check(0)
-	wantContains(t, findings.Problems, "is missing")
+	must(t, os.Remove(f.File(f.List().Branches[0].Deltas[0].Path)))
+	findings, _ := f.Check(0)
+	catalogtest.WantContains(t, findings.Problems, "is missing")
 }
 
 // Pruning reports damage and unreadable manifests, but neither cold storage nor Object Lock.
@@ -146,30 +148,30 @@ func TestPruneReportsProblems(t *testing.T) {
 		want   bool
 	}{
 		"nothing":       {func(*fixture, format.Manifest) {}, false},
-		"a flipped bit": {func(f *fixture, m format.Manifest) { f.damageSnapshot(m.Name) }, true},
+		"a flipped bit": {func(f *fixture, m format.Manifest) { damageSnapshot(*f, m.Name) }, true},
 		"a missing snapshot": {func(f *fixture, m format.Manifest) {
-			must(f.t, os.Remove(f.file(m.DataPath())))
+			must(f.T, os.Remove(f.File(m.DataPath())))
 		}, true},
 		"a damaged manifest": {func(f *fixture, m format.Manifest) {
-			f.put(format.ManifestPath(testCluster, m.Name), []byte("{"), day)
+			f.Put(format.ManifestPath(testCluster, m.Name), []byte("{"), day)
 		}, true},
 		"an unreadable manifest": {func(f *fixture, m format.Manifest) {
-			*f = f.withColdObjects(format.ManifestPath(testCluster, m.Name))
+			*f = f.WithColdObjects(format.ManifestPath(testCluster, m.Name))
 		}, true},
 		"a snapshot in cold storage": {func(f *fixture, m format.Manifest) {
-			*f = f.withColdObjects(m.DataPath())
+			*f = f.WithColdObjects(m.DataPath())
 		}, false},
 		"Object Lock": {func(f *fixture, _ format.Manifest) { f.Store = lockedStore{f.Store} }, false},
 		"a stray JSON file": {func(f *fixture, _ format.Manifest) {
-			f.put(path.Join(testCluster, format.ManifestDir, "notes.json"), []byte("{}"), day)
+			f.Put(path.Join(testCluster, format.ManifestDir, "notes.json"), []byte("{}"), day)
 		}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newFixture(t)
-			f.addBackup("a", "own", 10, day)
-			test.change(&f, f.addBackup("b", "own", 20, day))
+			f := catalogtest.New(t)
+			f.AddBackup("a", "own", 10, day)
+			test.change(&f, f.AddBackup("b", "own", 20, day))
 
-			pruned, err := f.Prune(t.Context(), f.addBackup("c", "own", 30, 0), Keep{Count: 2})
+			pruned, err := prune.Apply(t.Context(), f.Repository, f.AddBackup("c", "own", 30, 0), prune.Keep{Count: 2})
 			must(t, err)
 			if got := pruned.HasProblems(); got != test.want {
 				t.Errorf("HasProblems = %t, want %t: %s", got, test.want, pruned.Describe(f.Repository, nil))

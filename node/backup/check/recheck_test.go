@@ -1,4 +1,4 @@
-package catalog
+package check_test
 
 import (
 	"context"
@@ -8,8 +8,11 @@ import (
 	"strings"
 	"testing"
 
+	"raftsman.dev/node/backup/check"
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/backup/prune"
+	"raftsman.dev/node/nodetest/catalogtest"
 )
 
 // interleavedStore runs another process's action just before the first listing of dir.
@@ -27,31 +30,31 @@ func (s *interleavedStore) List(ctx context.Context, dir string) ([]objectstore.
 	return s.Store.List(ctx, dir)
 }
 
-func (f fixture) beforeListing(dir string, action func()) fixture {
-	f.Store = &interleavedStore{Store: f.Store, dir: path.Join(f.cluster, dir), action: action}
+func beforeListing(f fixture, dir string, action func()) fixture {
+	f.Store = &interleavedStore{Store: f.Store, dir: path.Join(f.Cluster, dir), action: action}
 	return f
 }
 
 // pruneAllButNext takes the backup "next" in a repository from newArchiveFixture, which prunes the backup "base" and
 // the first two deltas.
-func (f fixture) pruneAllButNext() {
-	_, err := f.Prune(f.t.Context(), f.addBackup("next", "daily", 25, 0), Keep{Count: 1})
-	must(f.t, err)
+func pruneAllButNext(f fixture) {
+	_, err := prune.Apply(f.T.Context(), f.Repository, f.AddBackup("next", "daily", 25, 0), prune.Keep{Count: 1})
+	must(f.T, err)
 }
 
-// Whenever another process prunes, Check finds no problem, and leaves the remaining backup in the catalog.
+// Whenever another process prunes, Catalogs finds no problem, and leaves the remaining backup in the catalog.
 func TestCheckIgnoresConcurrentPruning(t *testing.T) {
 	for _, moment := range []string{format.DataDir, format.ArchiveDir, "after the listing"} {
-		for _, readBytes := range []int64{0, ReadEverything} {
+		for _, readBytes := range []int64{0, check.ReadEverything} {
 			other, _, _ := newArchiveFixture(t)
-			f := other.beforeListing(moment, other.pruneAllButNext)
+			f := beforeListing(other, moment, func() { pruneAllButNext(other) })
 			all, err := f.Catalogs(t.Context())
 			must(t, err)
 			if f.Store.(*interleavedStore).action != nil {
-				other.pruneAllButNext()
+				pruneAllButNext(other)
 			}
 
-			findings, err := f.Check(t.Context(), all, readBytes)
+			findings, err := check.Catalogs(t.Context(), f.Repository, all, readBytes)
 			must(t, err)
 			if len(findings.Problems) > 0 {
 				t.Errorf("%s: Problems = %q, want none", moment, findings.Problems)
@@ -72,9 +75,9 @@ func TestCheckJudgesObjectsThatDisappear(t *testing.T) {
 		"rest of a deleted backup": "",
 	} {
 		f, base, deltas := newArchiveFixture(t)
-		manual := f.addBackup("manual", "", 31, day)
+		manual := f.AddBackup("manual", "", 31, day)
 		if want == "" {
-			must(t, os.Remove(f.file(format.ManifestPath(testCluster, manual.Name))))
+			must(t, os.Remove(f.File(format.ManifestPath(testCluster, manual.Name))))
 		}
 		all, err := f.Catalogs(t.Context())
 		must(t, err)
@@ -86,11 +89,11 @@ func TestCheckJudgesObjectsThatDisappear(t *testing.T) {
 		case "newest delta":
 			object = deltas[2].Path
 		case "snapshot beside pruning":
-			f.pruneAllButNext()
+			pruneAllButNext(f)
 		}
-		must(t, os.Remove(f.file(object)))
+		must(t, os.Remove(f.File(object)))
 
-		findings, err := f.Check(t.Context(), all, ReadEverything)
+		findings, err := check.Catalogs(t.Context(), f.Repository, all, check.ReadEverything)
 		must(t, err)
 		got := strings.Join(findings.Problems, "; ")
 		if len(findings.Problems) != min(len(want), 1) || !strings.HasPrefix(got, want) {
@@ -102,25 +105,25 @@ func TestCheckJudgesObjectsThatDisappear(t *testing.T) {
 // Pruning reports a backup whose snapshot disappears during the listing only if its manifest still refers to it.
 func TestPruneIgnoresConcurrentDeletion(t *testing.T) {
 	for name, want := range map[string][]string{"deleted": nil, "taken again": nil, "lost": {"a"}} {
-		other, newest := newScheduled(t, "other")
-		f := other.beforeListing(format.DataDir, func() {
+		other, newest := catalogtest.NewScheduled(t, "other")
+		f := beforeListing(other, format.DataDir, func() {
 			m, err := other.ReadManifest(t.Context(), testCluster, "a")
 			must(t, err)
-			must(t, os.Remove(other.file(m.DataPath())))
+			must(t, os.Remove(other.File(m.DataPath())))
 
 			switch name {
 			case "deleted":
-				must(t, os.Remove(other.file(format.ManifestPath(testCluster, "a"))))
+				must(t, os.Remove(other.File(format.ManifestPath(testCluster, "a"))))
 			case "taken again":
 				m.Data = "a-y.db.zst"
 				text, err := other.Keys.EncodeManifest(m)
 				must(t, err)
-				other.put(m.DataPath(), []byte("snapshot"), 0)
-				other.put(format.ManifestPath(testCluster, "a"), text, 0)
+				other.Put(m.DataPath(), []byte("snapshot"), 0)
+				other.Put(format.ManifestPath(testCluster, "a"), text, 0)
 			}
 		})
 
-		pruned, err := f.Prune(t.Context(), newest, Keep{Count: 1})
+		pruned, err := prune.Apply(t.Context(), f.Repository, newest, prune.Keep{Count: 1})
 		must(t, err)
 		if !slices.Equal(pruned.Damaged, want) {
 			t.Errorf("%s: Damaged = %q, want %q", name, pruned.Damaged, want)

@@ -1,24 +1,26 @@
-package catalog
+package prune_test
 
 import (
 	"strings"
 	"testing"
 
+	"raftsman.dev/node/backup/check"
 	"raftsman.dev/node/backup/format"
-	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/backup/prune"
+	"raftsman.dev/node/nodetest/catalogtest"
 )
 
-// Delete removes a backup by name, even if it is damaged. It rejects unknown and ambiguous names, and never deletes the
-// last intact backup.
+// DeleteBackup removes a backup by name, even if it is damaged. It rejects unknown and ambiguous names, and never
+// deletes the last intact backup.
 func TestDeleteByName(t *testing.T) {
-	// addBackup takes a name, a schedule, a revision and an age. The name "a-b" checks that deleting "a" does not match
+	// AddBackup takes a name, a schedule, a revision and an age. The name "a-b" checks that deleting "a" does not match
 	// by prefix. A second cluster also has a backup "a".
-	f := newFixture(t)
-	f.addBackup("a", "", 10, 3*day)
-	f.addBackup("a-b", "", 20, 2*day)
-	f.addBackup("damaged", "", 30, day)
-	f.put(format.ManifestPath(testCluster, "damaged"), []byte("{"), day)
-	f.unrelated(otherCluster).addBackup("a", "", 10, day)
+	f := catalogtest.New(t)
+	f.AddBackup("a", "", 10, 3*day)
+	f.AddBackup("a-b", "", 20, 2*day)
+	f.AddBackup("damaged", "", 30, day)
+	f.Put(format.ManifestPath(testCluster, "damaged"), []byte("{"), day)
+	f.Unrelated(otherCluster).AddBackup("a", "", 10, day)
 
 	for _, step := range []struct{ cluster, name, wantError string }{
 		{name: "none", wantError: "has no backup none: run `raftsman backup list --from " + f.Store.String()},
@@ -27,7 +29,7 @@ func TestDeleteByName(t *testing.T) {
 		{name: "damaged"},
 		{name: "a-b", wantError: "no other intact backup"},
 	} {
-		_, err := f.Delete(t.Context(), step.cluster, step.name)
+		_, err := prune.DeleteBackup(t.Context(), f.Repository, step.cluster, step.name)
 		switch {
 		case step.wantError == "" && err != nil:
 			t.Errorf("Delete(%q, %q): error = %v, want nil", step.cluster, step.name, err)
@@ -37,25 +39,11 @@ func TestDeleteByName(t *testing.T) {
 	}
 
 	// Only "a-b" remains in the first cluster, and the deletions have left no partial backups behind.
-	findings, b := f.check(ReadEverything)
+	findings, b := f.Check(check.ReadEverything)
 	if len(findings.Problems)+len(findings.Warnings) > 0 {
 		t.Errorf("findings after the deletions = %+v, want no problems or warnings", findings)
 	}
 	if len(b.Backups) != 1 {
 		t.Errorf("%d backups remain, want 1", len(b.Backups))
-	}
-}
-
-// The command that errors suggest includes the location's query parameters, and quotes them for the shell.
-func TestSuggestedCommandIsComplete(t *testing.T) {
-	const location = "s3://backups/shop?endpoint=http://127.0.0.1:9000&pathStyle=true"
-	store, err := objectstore.Open(location)
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	got := Repository{Store: store}.listCommand()
-	if want := "raftsman backup list --from '" + location + "'"; got != want {
-		t.Errorf("listCommand() = %q, want %q", got, want)
 	}
 }

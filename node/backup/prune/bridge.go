@@ -1,10 +1,11 @@
-package catalog
+package prune
 
 import (
 	"cmp"
 	"context"
 	"slices"
 
+	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/format"
 )
 
@@ -24,7 +25,7 @@ import (
 // keepBridges finds the bridges in c, and takes them off the plan's list of expired backups. It handles each branch
 // separately. It returns an error if the object store fails. Manual backups, which have no schedule, neither need a
 // bridge nor serve as one.
-func (r Repository) keepBridges(ctx context.Context, p *prunePlan, c *Catalog) error {
+func keepBridges(ctx context.Context, r catalog.Repository, p *prunePlan, c *catalog.Catalog) error {
 	isKept := func(m format.Manifest) bool { return !p.standsAlone(m) && !p.isExpired(m) }
 	for _, b := range c.Branches {
 		// Backups are sorted oldest first. Only an expired backup that follows a kept backup can be a bridge.
@@ -36,7 +37,7 @@ func (r Repository) keepBridges(ctx context.Context, p *prunePlan, c *Catalog) e
 		if !slices.ContainsFunc(candidates, p.isExpired) {
 			continue
 		}
-		runs, err := r.listRuns(ctx, c, b)
+		runs, err := listRuns(ctx, r, c, b)
 		if err != nil {
 			return err
 		}
@@ -62,10 +63,10 @@ type archiveRun struct{ first, last int64 }
 
 // listRuns returns the gapless ranges of the deltas that were written to b. It lists the archive again, because the
 // catalog contains only the recent deltas.
-func (r Repository) listRuns(ctx context.Context, c *Catalog, b *Branch) ([]archiveRun, error) {
+func listRuns(ctx context.Context, r catalog.Repository, c *catalog.Catalog, b *catalog.Branch) ([]archiveRun, error) {
 	var deltas []archiveRun
-	err := r.eachDelta(ctx, c, func(d format.Delta) {
-		if d.Branch == b.Number && d.Intact() && c.keys.TrustsDelta(d) {
+	err := r.EachDelta(ctx, c, func(d format.Delta) {
+		if d.Branch == b.Number && d.Intact() && c.Keys.TrustsDelta(d) {
 			deltas = append(deltas, archiveRun{first: d.Start.Revision, last: d.End.Revision})
 		}
 	})

@@ -1,4 +1,4 @@
-package catalog
+package prune
 
 import (
 	"context"
@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/check"
 	"raftsman.dev/node/backup/format"
 )
 
@@ -26,7 +28,9 @@ import (
 //
 //  1. The first plan counts C as intact. Verification fails, which flags C as suspect in c, and outdated is true.
 //  2. The second plan knows that C is not intact. Verification fails again, and C now gets its substitutes.
-func (r Repository) verifyAnchors(ctx context.Context, p *prunePlan, c *Catalog) (outdated bool, _ error) {
+func verifyAnchors(
+	ctx context.Context, r catalog.Repository, p *prunePlan, c *catalog.Catalog,
+) (outdated bool, _ error) {
 	for _, b := range c.Branches {
 		// p.series holds the branches that this plan prunes.
 		if !slices.Contains(p.series, b) {
@@ -35,7 +39,7 @@ func (r Repository) verifyAnchors(ctx context.Context, p *prunePlan, c *Catalog)
 
 		for _, i := range p.anchors(c, b) {
 			anchor := b.Backups[i]
-			usable, err := r.verifyBackup(ctx, c, anchor)
+			usable, err := check.VerifyBackup(ctx, r, c, anchor)
 			if err != nil {
 				return false, err
 			}
@@ -43,7 +47,7 @@ func (r Repository) verifyAnchors(ctx context.Context, p *prunePlan, c *Catalog)
 				return true, nil
 			}
 
-			if err := r.keepSubstitutesFor(ctx, p, c, b, i, usable); err != nil {
+			if err := keepSubstitutesFor(ctx, r, p, c, b, i, usable); err != nil {
 				return false, err
 			}
 		}
@@ -53,8 +57,8 @@ func (r Repository) verifyAnchors(ctx context.Context, p *prunePlan, c *Catalog)
 
 // keepSubstitutesFor keeps the substitutes that the anchor b.Backups[i] needs, if any. usable is the result of
 // verifying the anchor.
-func (r Repository) keepSubstitutesFor(
-	ctx context.Context, p *prunePlan, c *Catalog, b *Branch, i int, usable bool,
+func keepSubstitutesFor(
+	ctx context.Context, r catalog.Repository, p *prunePlan, c *catalog.Catalog, b *catalog.Branch, i int, usable bool,
 ) error {
 	earlier := slices.Backward(b.Backups[:i])
 	later := slices.All(b.Backups[i+1:])
@@ -63,17 +67,17 @@ func (r Repository) keepSubstitutesFor(
 		// A backup with an unreadable manifest is missing from b.Backups, so it is never an anchor. If it is too recent
 		// to expire, its state must stay restorable. That takes a backup from before the anchor.
 		if p.retainsUnreadableBefore(c, b.Backups[i]) {
-			return r.keepSubstitute(ctx, p, c, earlier)
+			return keepSubstitute(ctx, r, p, c, earlier)
 		}
 		return nil
 	}
 
 	// An earlier backup and the deltas after it can reproduce the damaged anchor's state.
-	if err := r.keepSubstitute(ctx, p, c, earlier); err != nil {
+	if err := keepSubstitute(ctx, r, p, c, earlier); err != nil {
 		return err
 	}
 	// There might be no usable earlier backup, so the states after the anchor need a verified backup too.
-	return r.keepSubstitute(ctx, p, c, later)
+	return keepSubstitute(ctx, r, p, c, later)
 }
 
 // anchors returns the indexes of the anchors in b.Backups, which is ordered from old to new. Several schedules with
@@ -87,14 +91,14 @@ func (r Repository) keepSubstitutesFor(
 //
 // B is an anchor if the archive reaches back to C or D, because their states will then be restored from B and the
 // deltas. B can be found twice, for C and for D, so duplicates are removed at the end.
-func (p *prunePlan) anchors(c *Catalog, b *Branch) (indexes []int) {
+func (p *prunePlan) anchors(c *catalog.Catalog, b *catalog.Branch) (indexes []int) {
 	previous := -1 // index of the last kept backup
 	followsDeletion := p.cutsArchive(c)
 	for i, m := range b.Backups {
 		switch {
 		case p.standsAlone(m):
 		case p.isExpired(m):
-			if previous >= 0 && c.archiveReachesBackTo(m) {
+			if previous >= 0 && archiveReachesBackTo(c, m) {
 				indexes = append(indexes, previous)
 			}
 			followsDeletion = true
@@ -111,33 +115,34 @@ func (p *prunePlan) anchors(c *Catalog, b *Branch) (indexes []int) {
 
 // retainsUnreadableBefore reports whether a backup with an unreadable manifest precedes m, and is within Keep.MaxAge.
 // Such a backup needs a substitute. Keep.Count needs no such rule, because unreadable backups are not counted.
-func (p *prunePlan) retainsUnreadableBefore(c *Catalog, m format.Manifest) bool {
+func (p *prunePlan) retainsUnreadableBefore(c *catalog.Catalog, m format.Manifest) bool {
 	isRetained := func(stored time.Time) bool {
 		return p.keep.MaxAge > 0 && stored.Before(m.Stored) && p.age(stored) <= p.keep.MaxAge
 	}
-	for _, u := range c.unreadable {
-		if !u.isStrayManifest() && isRetained(u.stored) {
+	for _, u := range c.Unreadable {
+		if !u.IsStrayManifest() && isRetained(u.Stored) {
 			return true
 		}
 	}
 
 	// An untrusted manifest has an invalid signature. That may be a flipped bit, so it counts as unreadable too. If it
 	// really is a forgery, the only cost is one extra backup.
-	return slices.ContainsFunc(c.untrusted, func(u format.Manifest) bool { return isRetained(u.Stored) })
+	return slices.ContainsFunc(c.Untrusted, func(u format.Manifest) bool { return isRetained(u.Stored) })
 }
 
 // keepSubstitute verifies the candidates in order, and changes the plan to keep the first usable one. It skips backups
 // from before the start of the archive, because no deltas lead from them to other states. Finding no substitute is not
 // an error.
-func (r Repository) keepSubstitute(
-	ctx context.Context, p *prunePlan, c *Catalog, candidates iter.Seq2[int, format.Manifest],
+func keepSubstitute(
+	ctx context.Context, r catalog.Repository, p *prunePlan, c *catalog.Catalog,
+	candidates iter.Seq2[int, format.Manifest],
 ) error {
 	for _, m := range candidates {
-		if !c.archiveReachesBackTo(m) {
+		if !archiveReachesBackTo(c, m) {
 			continue
 		}
 
-		usable, err := r.verifyBackup(ctx, c, m)
+		usable, err := check.VerifyBackup(ctx, r, c, m)
 		if err != nil {
 			return err
 		}
@@ -159,8 +164,8 @@ func (p *prunePlan) substitute(m format.Manifest) {
 func (p *prunePlan) isSubstitute(m format.Manifest) bool { return p.substitutes[m.DataPath()] }
 
 // cutsArchive reports whether the plan deletes the first delta of any branch.
-func (p *prunePlan) cutsArchive(c *Catalog) bool {
-	for _, first := range c.firstDeltas {
+func (p *prunePlan) cutsArchive(c *catalog.Catalog) bool {
+	for _, first := range c.FirstDeltas {
 		if !p.needsDelta(c, first) {
 			return true
 		}
@@ -169,8 +174,8 @@ func (p *prunePlan) cutsArchive(c *Catalog) bool {
 }
 
 // archiveReachesBackTo reports whether the cluster has a delta that starts at or before m's revision.
-func (c *Catalog) archiveReachesBackTo(m format.Manifest) bool {
-	for _, first := range c.firstDeltas {
+func archiveReachesBackTo(c *catalog.Catalog, m format.Manifest) bool {
+	for _, first := range c.FirstDeltas {
 		if first.Start.Revision <= m.Revision {
 			return true
 		}

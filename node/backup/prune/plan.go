@@ -1,13 +1,14 @@
-package catalog
+package prune
 
 import (
 	"slices"
 	"time"
 
+	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/format"
 )
 
-// This file decides what Prune deletes, using only the listing. A restore replays deltas on top of a backup, so a delta
+// This file decides what Apply deletes, using only the listing. A restore replays deltas on top of a backup, so a delta
 // is useful only if an earlier backup is kept. For example, with a Keep.Count of 2, oldest first:
 //
 //	backup1   deltas    backup2   deltas   backup3   deltas
@@ -30,12 +31,12 @@ import (
 // A backup is either intact, or suspect. It is suspect if its snapshot is missing, damaged or unreadable, for example
 // because it is in cold storage.
 
-// prunePlan specifies what Prune deletes.
+// prunePlan specifies what Apply deletes.
 type prunePlan struct {
 	// series holds the current branch, followed by the branches that it has replaced, newest first. schedule is the
 	// schedule that is pruning, and keep is its policy. lockPeriod is how long Object Lock forbids deleting a new
 	// object.
-	series     []*Branch
+	series     []*catalog.Branch
 	schedule   string
 	keep       Keep
 	lockPeriod time.Duration
@@ -46,7 +47,7 @@ type prunePlan struct {
 	// expired lists the backups to delete, newest first.
 	expired []format.Manifest
 	// substitutes holds the snapshot paths of the backups that are kept regardless of the policy, either in place of an
-	// unusable backup or to bridge a gap in the archive. planPrune leaves it empty, and later steps of Prune fill it.
+	// unusable backup or to bridge a gap in the archive. planPrune leaves it empty, and later steps of Apply fill it.
 	substitutes map[string]bool
 	// released holds the snapshot paths of the scheduled backups that precede the archive's period. Like manual
 	// backups, they stay without keeping any deltas.
@@ -57,17 +58,17 @@ type prunePlan struct {
 	locked int
 	// oldestKept maps each branch to its oldest kept backup. The deltas that precede that backup are deleted.
 	// archiveExpired contains the branches whose deltas are all deleted.
-	oldestKept     map[*Branch]format.Manifest
-	archiveExpired map[*Branch]bool
+	oldestKept     map[*catalog.Branch]format.Manifest
+	archiveExpired map[*catalog.Branch]bool
 	// resumeDelta maps each branch to the delta at the end of its archive. A leader continues the archive from that
 	// delta, so it is kept even if a later backup makes it unnecessary for restores.
-	resumeDelta map[*Branch]format.Delta
+	resumeDelta map[*catalog.Branch]format.Delta
 }
 
 // planPrune decides which of the backups before newest have expired, under the policy of newest's schedule. newest must
 // be a backup of the current branch, series[0]. "Before" refers to revisions, because the times of backups are
 // unreliable after a clock change, or if the repository was copied.
-func planPrune(series []*Branch, newest format.Manifest, keep Keep, lockPeriod time.Duration) *prunePlan {
+func planPrune(series []*catalog.Branch, newest format.Manifest, keep Keep, lockPeriod time.Duration) *prunePlan {
 	own := series[0].OwnBackups()
 	i := slices.IndexFunc(own, func(m format.Manifest) bool { return m.Name == newest.Name })
 
@@ -80,9 +81,9 @@ func planPrune(series []*Branch, newest format.Manifest, keep Keep, lockPeriod t
 		substitutes:    map[string]bool{},
 		released:       map[string]bool{},
 		countedBackups: []format.Manifest{own[i]},
-		oldestKept:     map[*Branch]format.Manifest{},
-		archiveExpired: map[*Branch]bool{},
-		resumeDelta:    map[*Branch]format.Delta{},
+		oldestKept:     map[*catalog.Branch]format.Manifest{},
+		archiveExpired: map[*catalog.Branch]bool{},
+		resumeDelta:    map[*catalog.Branch]format.Delta{},
 	}
 	if newest.Scheduled() {
 		plan.expireBackups(own[:i])
@@ -91,7 +92,7 @@ func planPrune(series []*Branch, newest format.Manifest, keep Keep, lockPeriod t
 	for _, b := range series[1:] {
 		// A replaced branch may have an archive but no scheduled backups. Judge the archive like a backup that was
 		// taken when the branch ended. findOldest still keeps it if one of the branch's backups is kept.
-		plan.archiveExpired[b] = keep.expires(intactCount(plan.countedBackups), plan.age(b.lastStored()))
+		plan.archiveExpired[b] = keep.expires(intactCount(plan.countedBackups), plan.age(b.LastStored()))
 
 		first := len(plan.expired) // b's expired backups are appended from here on
 		plan.expireBackups(b.OwnBackups())
@@ -101,7 +102,7 @@ func planPrune(series []*Branch, newest format.Manifest, keep Keep, lockPeriod t
 	}
 
 	for _, b := range series {
-		plan.resumeDelta[b] = b.findResumeDelta()
+		plan.resumeDelta[b] = findResumeDelta(b)
 	}
 	plan.findOldest()
 	return plan
@@ -122,7 +123,7 @@ func (p *prunePlan) age(stored time.Time) time.Duration { return max(p.now.Sub(s
 
 // keepBase ensures that a branch whose archive is kept also keeps a backup to replay the archive on. If necessary, it
 // saves one backup from p.expired[first:], which holds the expired backups of b, newest first.
-func (p *prunePlan) keepBase(b *Branch, first int) {
+func (p *prunePlan) keepBase(b *catalog.Branch, first int) {
 	kept := p.keptBackups(b)
 	if slices.ContainsFunc(kept, format.Manifest.Intact) {
 		return
@@ -204,7 +205,7 @@ func intactCount(backups []format.Manifest) int {
 }
 
 // keptBackups returns b's remaining backups that keep the deltas after them, oldest first.
-func (p *prunePlan) keptBackups(b *Branch) []format.Manifest {
+func (p *prunePlan) keptBackups(b *catalog.Branch) []format.Manifest {
 	return slices.DeleteFunc(slices.Clone(b.Backups), func(m format.Manifest) bool {
 		return (p.standsAlone(m) && !p.isSubstitute(m)) || p.isExpired(m)
 	})
@@ -225,7 +226,7 @@ func (p *prunePlan) isExpired(m format.Manifest) bool {
 // needsDelta reports whether the delta must be kept. It asks only the branch that the delta was written to. A later
 // branch that inherits the delta can use it only together with an inherited backup, and the original branch keeps that
 // backup too.
-func (p *prunePlan) needsDelta(c *Catalog, d format.Delta) bool {
+func (p *prunePlan) needsDelta(c *catalog.Catalog, d format.Delta) bool {
 	if p.age(d.Stored) < p.lockPeriod {
 		return true
 	}
@@ -251,11 +252,50 @@ func (p *prunePlan) needsDelta(c *Catalog, d format.Delta) bool {
 
 // findResumeDelta returns the delta that a writer would continue from. Of the deltas that end at the archive's last
 // position, this is the most recently stored delta.
-func (b *Branch) findResumeDelta() (last format.Delta) {
+func findResumeDelta(b *catalog.Branch) (last format.Delta) {
 	for _, d := range b.Deltas {
 		if d.End != last.End || !d.Stored.Before(last.Stored) {
 			last = d
 		}
 	}
 	return last
+}
+
+// boundArchive lets the archive of the current branch start at the last usable automatic backup before the period. c is
+// the catalog of the backup newest, at which the period ends.
+func (p *prunePlan) boundArchive(c *catalog.Catalog, newest format.Manifest) {
+	b := p.series[0]
+	period, isBounded := c.ArchivePeriod(p.keep.MaxAge)
+	// An inaccessible manifest may belong to a schedule that keeps more.
+	isBounded = isBounded && len(c.InaccessibleBackups()) == 0
+
+	base := -1
+	for i, m := range b.Backups {
+		if m.Schedule != format.AnySchedule || m.Branch != b.Number {
+			continue
+		}
+		// The object store's clock or a leader's clock may have jumped, so the smaller age counts.
+		age := min(newest.Stored.Sub(m.Stored), newest.Started.Sub(m.Started))
+		if !isBounded || age <= max(period, p.lockPeriod) {
+			break
+		}
+		if m.Intact() {
+			base = i
+		}
+	}
+	if base < 0 && !newest.Scheduled() {
+		delete(p.oldestKept, b) // a manual backup may be the base of the deltas before the first automatic backup
+		return
+	}
+
+	for _, m := range slices.Backward(b.Backups[:max(base, 0)]) {
+		switch {
+		case p.isExpired(m):
+		case m.Schedule == format.AnySchedule && m.Branch == b.Number:
+			p.expired = append(p.expired, m)
+		default:
+			p.released[m.DataPath()] = true
+		}
+	}
+	p.findOldest()
 }

@@ -1,11 +1,11 @@
-package catalog
+package prune
 
 import (
 	"context"
 	"path"
-	"slices"
 	"strings"
 
+	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/objectstore"
 )
@@ -20,34 +20,27 @@ import (
 //	no        yes       no         the manifest is lost, unless the backup is still running
 //	no        no        yes        a leftover, which pruning deletes like any old temporary file
 //
-// A tombstone only changes what Check reports. It never causes a deletion, and never hides a backup from a restore.
+// A tombstone only changes what a check reports. It never causes a deletion, and never hides a backup from a restore.
 
-// tombstoneSuffix follows the snapshot's name. It makes the tombstone a temporary file (format.IsTemporary), which
-// release 0.2.0 also ignores and prunes. Its dash keeps format.BackupOfData from taking it for the backup's data.
-const tombstoneSuffix = "-deleting.tmp0"
-
-func isTombstone(o objectstore.Object) bool { return strings.HasSuffix(o.Name, tombstoneSuffix) }
-
-// hasTombstone reports whether a process has started to delete the backup that the snapshot belongs to.
-func (c *Catalog) hasTombstone(snapshot objectstore.Object) bool {
-	return slices.ContainsFunc(c.orphans, func(o objectstore.Object) bool {
-		return o.Name == snapshot.Name+tombstoneSuffix
-	})
+func isTombstone(o objectstore.Object) bool {
+	return strings.HasSuffix(o.Name, catalog.TombstoneSuffix)
 }
 
 // removeBackup deletes the named backup's manifest, and then the given objects of the data directory. It stops at the
 // first error. removed reports whether the manifest was deleted.
-func (r Repository) removeBackup(ctx context.Context, cluster, name string, data ...string) (removed bool, _ error) {
+func removeBackup(
+	ctx context.Context, r catalog.Repository, cluster, name string, data ...string,
+) (removed bool, _ error) {
 	dataPath := func(object string) string { return path.Join(cluster, format.DataDir, object) }
 	for _, object := range data {
-		r.putTombstone(ctx, dataPath(object+tombstoneSuffix))
+		putTombstone(ctx, r, dataPath(object+catalog.TombstoneSuffix))
 	}
 
 	err := r.Store.Delete(ctx, format.ManifestPath(cluster, name))
 	// After a denial, the backup stays. After any other error, the store may have deleted the manifest nevertheless.
-	if isInaccessible(err) {
+	if catalog.IsInaccessible(err) {
 		for _, object := range data {
-			r.removeTombstone(ctx, dataPath(object+tombstoneSuffix))
+			removeTombstone(ctx, r, dataPath(object+catalog.TombstoneSuffix))
 		}
 	}
 	if err != nil {
@@ -58,14 +51,14 @@ func (r Repository) removeBackup(ctx context.Context, cluster, name string, data
 		if err := r.Store.Delete(ctx, dataPath(object)); err != nil {
 			return true, err
 		}
-		r.removeTombstone(ctx, dataPath(object+tombstoneSuffix))
+		removeTombstone(ctx, r, dataPath(object+catalog.TombstoneSuffix))
 	}
 	return true, nil
 }
 
 // putTombstone tries to store a tombstone. A failure is no error, because only a deletion makes room in a full
 // location.
-func (r Repository) putTombstone(ctx context.Context, tombstone string) {
+func putTombstone(ctx context.Context, r catalog.Repository, tombstone string) {
 	// Credentials that may only add objects would leave the tombstone forever, beside a backup that stays. Such
 	// credentials cannot delete even a name that does not exist.
 	if r.Store.Delete(ctx, tombstone) == nil {
@@ -75,6 +68,6 @@ func (r Repository) putTombstone(ctx context.Context, tombstone string) {
 
 // removeTombstone tries to delete a tombstone. A failure is no error, because a bucket's retention policy may protect
 // the new tombstone long after it has released the backup. Later pruning tries again.
-func (r Repository) removeTombstone(ctx context.Context, tombstone string) {
+func removeTombstone(ctx context.Context, r catalog.Repository, tombstone string) {
 	_ = r.Store.Delete(ctx, tombstone)
 }

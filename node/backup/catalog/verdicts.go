@@ -1,16 +1,10 @@
 package catalog
 
 import (
-	"context"
 	"crypto/sha256"
-	"errors"
-	"fmt"
 	"maps"
-	"slices"
 	"sync"
 	"time"
-
-	"raftsman.dev/node/backup/format"
 )
 
 // Verdicts caches the results of verifying snapshots and deltas, so that a process downloads each object only once.
@@ -100,96 +94,19 @@ func (v *Verdicts) Apply(c *Catalog, now time.Time) {
 			note(d.Path, d.Stored)
 		}
 	}
-	c.setSuspect(lost)
+	c.SetSuspect(lost)
 
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	maps.DeleteFunc(v.byObject, func(key objectKey, result verdict) bool {
-		isNew := !result.listed && mayAwaitManifest(result.stored, now)
+		isNew := !result.listed && MayAwaitManifest(result.stored, now)
 		return !listed[key] && !isNew
 	})
 }
 
-// verify verifies a listed object, unless the result is cached. There are three outcomes:
-//
-//	the object is                        lost         err         cached
-//	intact                               nil          nil         yes
-//	missing, damaged or inaccessible     the reason   nil         yes
-//	unknown, because the store failed    nil          the error   no
-func (r Repository) verify(ctx context.Context, o checkedObject) (lost, err error) {
-	if found, cause := r.Verdicts.Find(o.path, o.stored); found {
-		return cause, nil
-	}
+// manifestDelay is how long a new snapshot may lack its manifest, because the backup is still being verified. After
+// this time, the manifest counts as missing.
+const manifestDelay = time.Hour
 
-	err = o.read(ctx, nil)
-	if err != nil && !IsLost(err) {
-		return nil, fmt.Errorf("verify %s: %w", o.description, err)
-	}
-	r.Verdicts.Record(o.path, o.stored, err)
-	return err, nil
-}
-
-// verifyBackup reports whether a restore could load the backup m. If not, it flags the backup as Suspect in c. It
-// returns an error if the object store fails, and the backup is then neither usable nor flagged.
-func (r Repository) verifyBackup(ctx context.Context, c *Catalog, m format.Manifest) (usable bool, _ error) {
-	lost, err := r.verify(ctx, r.snapshotObject(m))
-	if err != nil {
-		return false, err
-	}
-	if lost == nil {
-		return true, nil
-	}
-
-	c.setSuspect(map[string]bool{m.DataPath(): true})
-	if errors.Is(lost, format.ErrDamaged) && !slices.Contains(c.damaged, m.Name) {
-		c.damaged = append(c.damaged, m.Name)
-	}
-	return false, nil
-}
-
-// VerifyNewest verifies the objects that are needed to restore the end of b: the newest intact backup that the
-// repository's recipients can decrypt, and the deltas after it. It holds one delta in memory at a time. lost describes
-// the first unusable object that it finds, and err is set for other object store failures.
-func (r Repository) VerifyNewest(ctx context.Context, b *Branch) (lost, err error) {
-	bases := slices.DeleteFunc(b.intactBackups(), func(m format.Manifest) bool {
-		return !m.ReadableBy(r.Keys.Recipients)
-	})
-	if len(bases) == 0 {
-		return nil, nil
-	}
-	base := bases[len(bases)-1]
-	if lost, err := r.verify(ctx, r.snapshotObject(base)); lost != nil || err != nil {
-		return lost, err
-	}
-
-	// Verify the newest deltas first, because the last gap determines whether a new backup is needed.
-	for _, d := range slices.Backward(b.Deltas) {
-		if d.Suspect || d.Precedes(base) {
-			continue
-		}
-		if err := ctx.Err(); err != nil {
-			return nil, err
-		}
-		if lost, err := r.verify(ctx, r.deltaObject(d)); lost != nil || err != nil {
-			return lost, err
-		}
-	}
-	return nil, nil
-}
-
-// CheckReadBack downloads and verifies a snapshot that was just uploaded. It returns an error if the object store
-// denies access or returns different bytes, or if ctx is done. The backup must then be treated as failed.
-func (r Repository) CheckReadBack(ctx context.Context, m format.Manifest) error {
-	meter := r.Progress.Bytes("reading back", m.Bytes)
-	defer meter.Done()
-
-	err := r.snapshotObject(m).read(ctx, meter)
-	switch {
-	case err == nil:
-		r.Verdicts.RecordUpload(m.DataPath(), r.Now())
-	case isInaccessible(err), errors.Is(err, format.ErrDamaged), format.IsOtherFormat(err), ctx.Err() != nil:
-		return fmt.Errorf("the new snapshot cannot be read back: %w", err)
-	}
-	// Other errors may be transient. No result is cached, so the leader and pruning will verify the snapshot later.
-	return nil
-}
+// MayAwaitManifest reports whether a snapshot that was stored at the given time may belong to a running backup.
+func MayAwaitManifest(stored, now time.Time) bool { return now.Sub(stored) <= manifestDelay }

@@ -1,4 +1,4 @@
-package catalog
+package prune
 
 import (
 	"cmp"
@@ -10,23 +10,10 @@ import (
 	"strings"
 	"time"
 
+	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/check"
 	"raftsman.dev/node/backup/format"
 )
-
-// This file deletes old backups and deltas. A backup consists of a snapshot and a manifest. A restore or
-// a rollback starts a new branch that replaces the old one. A backup is Suspect if its snapshot is missing or damaged.
-//
-// Pruning must never delete an object that a retained state needs, so it builds a complete plan before it deletes
-// anything:
-//
-//  1. findSeries (prune_series.go) finds the branches to prune: the current branch, and the branches that it has
-//     replaced.
-//  2. planPrune (prune_plan.go) decides which backups have expired, and where each branch's archive of deltas must
-//     start. prune_period.go bounds the archive in time.
-//  3. keepBridges (prune_bridge.go) keeps expired backups that are needed after a gap in the archive.
-//  4. verifyAnchors (prune_verify.go) verifies the backups that the plan relies on, and keeps substitutes for damaged
-//     backups.
-//  5. pruner.run deletes the expired backups, then the orphaned snapshots, and then the deltas.
 
 // Keep is a schedule's retention policy. A zero field means no limit. The newest backup is always kept.
 type Keep struct {
@@ -48,8 +35,8 @@ func (k Keep) expires(newer int, age time.Duration) bool {
 // orphanAge is the age after which a snapshot without a manifest cannot belong to a running backup, and is deleted.
 const orphanAge = 7 * 24 * time.Hour
 
-// Pruned is the result of Prune.
-type Pruned struct {
+// Result is the result of Apply.
+type Result struct {
 	// Backups are the names of the deleted backups.
 	Backups []string
 	// Deltas is the number of deleted deltas.
@@ -67,12 +54,12 @@ type Pruned struct {
 
 // HasProblems reports whether the user must act even though pruning has returned no error. Object Lock is no problem,
 // because the user has configured it, and it ends by itself.
-func (p Pruned) HasProblems() bool {
+func (p Result) HasProblems() bool {
 	return len(p.Damaged)+len(p.Unreadable)+len(p.SkippedClusters) > 0
 }
 
-// Describe summarizes what was deleted and what was kept. r and err are the receiver and the error of the Prune call.
-func (p Pruned) Describe(r Repository, err error) string {
+// Describe summarizes what was deleted and what was kept. r and err are the repository and the error of the Apply call.
+func (p Result) Describe(r catalog.Repository, err error) string {
 	text := fmt.Sprintf("deleted %d older backups, and %d of the archive's deltas that no remaining backup needs",
 		len(p.Backups), p.Deltas)
 	if p.Locked > 0 {
@@ -80,7 +67,7 @@ func (p Pruned) Describe(r Repository, err error) string {
 	}
 	if n := len(p.Unreadable); n > 0 {
 		text += fmt.Sprintf("; kept %d backups whose manifests cannot be read, such as %.128s, and the archive that "+
-			"they may need: run `%s`, and make them readable or delete them", n, p.Unreadable[0], r.listCommand())
+			"they may need: run `%s`, and make them readable or delete them", n, p.Unreadable[0], r.ListCommand())
 	}
 	if n := len(p.Damaged); n > 0 {
 		text += fmt.Sprintf("; %d backups are damaged, such as %.128s: check the backup storage, "+
@@ -88,7 +75,7 @@ func (p Pruned) Describe(r Repository, err error) string {
 	}
 	if len(p.SkippedClusters) > 0 {
 		text += fmt.Sprintf("; kept the replaced cluster %s, because this release cannot read some of its objects: "+
-			"run `%s`", p.SkippedClusters[0], r.listCommand())
+			"run `%s`", p.SkippedClusters[0], r.ListCommand())
 	}
 	if err != nil {
 		text += fmt.Sprintf("; the rest could not be deleted: %.500v", err)
@@ -96,7 +83,7 @@ func (p Pruned) Describe(r Repository, err error) string {
 	return text
 }
 
-// Prune applies the retention policy keep to the schedule that took the backup newest. It deletes the schedule's
+// Apply applies the retention policy keep to the schedule that took the backup newest. It deletes the schedule's
 // expired backups, the leftovers of failed backups, and the deltas that precede the oldest remaining backup of any
 // schedule. It deletes each manifest before its snapshot, so that an interruption never leaves an incomplete backup.
 //
@@ -109,48 +96,48 @@ func (p Pruned) Describe(r Repository, err error) string {
 // If newest is an automatic backup, only the archive of its own branch is pruned. keep.MaxAge is then the period to
 // keep unless the cluster has scheduled backups.
 //
-// Prune deletes nothing, and returns the error of CheckOwner, if another cluster owns the location.
+// Apply deletes nothing, and returns the error of CheckOwner, if another cluster owns the location.
 //
-// Prune is conservative about objects that it cannot read:
+// Apply is conservative about objects that it cannot read:
 //   - It first verifies newest, and the backups that take over from deleted objects (see verifyAnchors).
 //   - A backup with an unreadable snapshot never displaces a readable backup.
 //   - A backup with an unreadable manifest is kept, because it may be manual or belong to another schedule.
 //   - Nothing is deleted from a cluster that has objects in another format, because those may depend on any other
-//     object. For newest's own cluster, Prune then returns an error that satisfies format.IsOtherFormat.
+//     object. For newest's own cluster, Apply then returns an error that satisfies format.IsOtherFormat.
 //
-// If the object store fails, Prune returns the error along with the deletions so far. If the store denies the deletion
-// of one object, Prune still deletes the other objects.
-func (r Repository) Prune(ctx context.Context, newest format.Manifest, keep Keep) (Pruned, error) {
+// If the object store fails, Apply returns the error along with the deletions so far. If the store denies the deletion
+// of one object, Apply still deletes the other objects.
+func Apply(ctx context.Context, r catalog.Repository, newest format.Manifest, keep Keep) (Result, error) {
 	if newest.Schedule == "" {
-		return Pruned{}, nil
+		return Result{}, nil
 	}
 
 	owner, err := r.Owner(ctx)
 	if err := cmp.Or(err, r.CheckOwner(owner, newest.ClusterID, newest.Guest)); err != nil {
-		return Pruned{}, err
+		return Result{}, err
 	}
 
 	// series holds newest's branch, followed by the branches that it has replaced. catalogs holds the listings of their
 	// clusters, starting with newest's cluster.
 	p := pruner{Repository: r}
-	catalogs, series, err := r.findSeries(ctx, owner, newest, &p.pruned)
+	catalogs, series, err := findSeries(ctx, r, owner, newest, &p.pruned)
 	if err != nil {
-		return Pruned{}, err
+		return Result{}, err
 	}
-	if err := catalogs[0].otherFormatError(); err != nil {
-		return Pruned{}, err
+	if err := catalogs[0].OtherFormatError(); err != nil {
+		return Result{}, err
 	}
 	// Open each snapshot briefly, and flag the unreadable ones as Suspect, so that they do not count as kept backups.
 	for _, c := range catalogs {
-		c.noteListedDamage()
-		if err := r.probeSnapshots(ctx, c); err != nil {
-			return Pruned{}, err
+		noteListedDamage(c)
+		if err := check.ProbeSnapshots(ctx, r, c); err != nil {
+			return Result{}, err
 		}
 	}
 
-	p.plan, err = r.planVerified(ctx, catalogs, series, newest, keep)
+	p.plan, err = planVerified(ctx, r, catalogs, series, newest, keep)
 	for _, c := range catalogs {
-		p.pruned.Damaged = append(p.pruned.Damaged, c.damaged...)
+		p.pruned.Damaged = append(p.pruned.Damaged, c.Damaged...)
 	}
 	if err != nil {
 		return p.pruned, err
@@ -163,46 +150,47 @@ func (r Repository) Prune(ctx context.Context, newest format.Manifest, keep Keep
 
 // noteListedDamage adds the backups to c.damaged whose damage is evident from the listing. Call it before any snapshot
 // is opened, because that also flags the snapshots in cold storage as Suspect, and those are not damaged.
-func (c *Catalog) noteListedDamage() {
+func noteListedDamage(c *catalog.Catalog) {
 	for _, b := range c.Branches {
 		for _, m := range b.OwnBackups() {
 			if m.Suspect {
-				c.damaged = append(c.damaged, m.Name)
+				c.Damaged = append(c.Damaged, m.Name)
 			}
 		}
 	}
-	for _, u := range c.unreadable {
-		if !u.isStrayManifest() && errors.Is(u.err, format.ErrDamaged) {
-			c.damaged = append(c.damaged, u.name)
+	for _, u := range c.Unreadable {
+		if !u.IsStrayManifest() && errors.Is(u.Err, format.ErrDamaged) {
+			c.Damaged = append(c.Damaged, u.Name)
 		}
 	}
 }
 
 // planVerified returns a plan that relies only on verified backups. It returns an error if newest is unusable, or if
 // the object store fails.
-func (r Repository) planVerified(
-	ctx context.Context, catalogs []*Catalog, series []*Branch, newest format.Manifest, keep Keep,
+func planVerified(
+	ctx context.Context, r catalog.Repository, catalogs []*catalog.Catalog, series []*catalog.Branch,
+	newest format.Manifest, keep Keep,
 ) (*prunePlan, error) {
 	// Cache the results of verifications, so that planning again does not download a snapshot again.
-	r.Verdicts = cmp.Or(r.Verdicts, &Verdicts{})
+	r.Verdicts = cmp.Or(r.Verdicts, &catalog.Verdicts{})
 
 	// The caller's manifest lacks the fields that a listing sets, such as Suspect, so use the listed copy.
 	own := series[0].OwnBackups()
 	listed := own[slices.IndexFunc(own, func(m format.Manifest) bool { return m.Name == newest.Name })]
 	if newest.Scheduled() { // an automatic backup displaces no other backup
-		usable, err := r.verifyBackup(ctx, catalogs[0], listed)
+		usable, err := check.VerifyBackup(ctx, r, catalogs[0], listed)
 		if err != nil {
 			return nil, err
 		}
 		if !usable || listed.Suspect {
-			return nil, fmt.Errorf("the snapshot of backup %s cannot be read: run `%s`", newest.Name, r.listCommand())
+			return nil, fmt.Errorf("the snapshot of backup %s cannot be read: run `%s`", newest.Name, r.ListCommand())
 		}
 	}
 
 	for { // terminates, because each retry has flagged one more backup as Suspect
 		plan := planPrune(series, newest, keep, r.Store.LockPeriod())
 		plan.boundArchive(catalogs[0], listed)
-		outdated, err := r.securePlan(ctx, plan, catalogs)
+		outdated, err := securePlan(ctx, r, plan, catalogs)
 		if err != nil {
 			return nil, err
 		}
@@ -214,12 +202,14 @@ func (r Repository) planVerified(
 
 // securePlan performs the steps 3 and 4 for each cluster, both of which can add backups to keep. outdated is true if a
 // backup that the plan relies on has failed verification. That backup is now Suspect, and the caller must plan again.
-func (r Repository) securePlan(ctx context.Context, plan *prunePlan, catalogs []*Catalog) (outdated bool, err error) {
+func securePlan(
+	ctx context.Context, r catalog.Repository, plan *prunePlan, catalogs []*catalog.Catalog,
+) (outdated bool, err error) {
 	for _, c := range catalogs {
-		if err := r.keepBridges(ctx, plan, c); err != nil {
+		if err := keepBridges(ctx, r, plan, c); err != nil {
 			return false, err
 		}
-		if outdated, err = r.verifyAnchors(ctx, plan, c); err != nil || outdated {
+		if outdated, err = verifyAnchors(ctx, r, plan, c); err != nil || outdated {
 			return outdated, err
 		}
 	}
@@ -228,14 +218,14 @@ func (r Repository) securePlan(ctx context.Context, plan *prunePlan, catalogs []
 
 // pruner executes a prunePlan.
 type pruner struct {
-	Repository
+	catalog.Repository
 	plan   *prunePlan
-	pruned Pruned
+	pruned Result
 	// denied is the error for the first deletion that the object store denied.
 	denied error
 }
 
-func (p *pruner) run(ctx context.Context, catalogs []*Catalog) error {
+func (p *pruner) run(ctx context.Context, catalogs []*catalog.Catalog) error {
 	for _, m := range p.plan.expired {
 		if err := p.deleteBackup(ctx, m); err != nil {
 			return err
@@ -254,7 +244,7 @@ func (p *pruner) run(ctx context.Context, catalogs []*Catalog) error {
 		}
 
 		// The revision of an unreadable backup is unknown, so the backup may need any of the deltas.
-		unreadable := c.inaccessibleBackups()
+		unreadable := c.InaccessibleBackups()
 		p.pruned.Unreadable = append(p.pruned.Unreadable, unreadable...)
 		if len(unreadable) > 0 {
 			continue
@@ -274,7 +264,7 @@ func (p *pruner) delete(ctx context.Context, object string) (deleted bool, _ err
 
 // noteDenial records err in p.denied and returns nil if the store has denied a deletion. It returns any other error.
 func (p *pruner) noteDenial(err error) error {
-	if isInaccessible(err) {
+	if catalog.IsInaccessible(err) {
 		p.denied = cmp.Or(p.denied, err)
 		return nil
 	}
@@ -283,10 +273,10 @@ func (p *pruner) noteDenial(err error) error {
 
 // deleteDeltas deletes the cluster's deltas that the plan does not need, oldest first. It lists the archive again,
 // because the catalog contains only the recent deltas.
-func (p *pruner) deleteDeltas(ctx context.Context, c *Catalog) error {
+func (p *pruner) deleteDeltas(ctx context.Context, c *catalog.Catalog) error {
 	var unneeded []format.Delta
-	err := p.eachDelta(ctx, c, func(d format.Delta) {
-		if !p.plan.needsDelta(c, d) && c.keys.TrustsDelta(d) {
+	err := p.EachDelta(ctx, c, func(d format.Delta) {
+		if !p.plan.needsDelta(c, d) && c.Keys.TrustsDelta(d) {
 			unneeded = append(unneeded, d)
 		}
 	})
@@ -311,7 +301,7 @@ func (p *pruner) deleteDeltas(ctx context.Context, c *Catalog) error {
 // deleted.
 func (p *pruner) deleteBackup(ctx context.Context, m format.Manifest) error {
 	p.Progress.Printf("deleting backup %s of branch %s", m.Name, m.BranchID())
-	removed, err := p.removeBackup(ctx, m.ClusterID, m.Name, m.Data)
+	removed, err := removeBackup(ctx, p.Repository, m.ClusterID, m.Name, m.Data)
 	if removed {
 		p.pruned.Backups = append(p.pruned.Backups, m.Name)
 	}
@@ -319,8 +309,8 @@ func (p *pruner) deleteBackup(ctx context.Context, m format.Manifest) error {
 }
 
 // deleteOrphans deletes old snapshots and temporary files that belong to no manifest.
-func (p *pruner) deleteOrphans(ctx context.Context, c *Catalog) error {
-	for _, o := range c.orphans {
+func (p *pruner) deleteOrphans(ctx context.Context, c *catalog.Catalog) error {
+	for _, o := range c.Orphans {
 		// Without a schedule, any other snapshot may be a manual backup that has lost its manifest.
 		mayExpire := p.plan.schedule != format.AnySchedule || strings.HasPrefix(o.Name, format.ArchiveBackupPrefix)
 		if !mayExpire || p.plan.age(o.Modified) < max(orphanAge, p.plan.lockPeriod) {
@@ -329,7 +319,7 @@ func (p *pruner) deleteOrphans(ctx context.Context, c *Catalog) error {
 
 		object := path.Join(c.Cluster, format.DataDir, o.Name)
 		if isTombstone(o) {
-			p.removeTombstone(ctx, object)
+			removeTombstone(ctx, p.Repository, object)
 			continue
 		}
 		p.Progress.Printf("deleting %s of cluster %s, which has no manifest", o.Name, c.Cluster)

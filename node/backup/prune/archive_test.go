@@ -1,4 +1,4 @@
-package catalog
+package prune_test
 
 import (
 	"errors"
@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/backup/prune"
+	"raftsman.dev/node/nodetest/catalogtest"
 )
 
 // newUnscheduled returns a repository with five backups, and the deltas between them. b is a manual backup, and the
@@ -17,7 +19,7 @@ import (
 //	days by the object store's clock  4    3    2    1    0
 //	seconds by the writer's clock     40   30   20   10   0
 func newUnscheduled(t *testing.T) fixture {
-	f := newFixture(t)
+	f := catalogtest.New(t)
 	for i, name := range []string{"a", "b", "c", "d", "e"} {
 		schedule := format.AnySchedule
 		if name == "b" {
@@ -25,9 +27,9 @@ func newUnscheduled(t *testing.T) fixture {
 		}
 
 		revision := int64(10 * (i + 1))
-		f.addBackup(name, schedule, revision, time.Duration(4-i)*day)
-		f.addDelta(revision+1, revision+5)
-		f.addDelta(revision+6, revision+10, markAt(revision+9, revision+9))
+		f.AddBackup(name, schedule, revision, time.Duration(4-i)*day)
+		f.AddDelta(revision+1, revision+5)
+		f.AddDelta(revision+6, revision+10, catalogtest.MarkAt(revision+9, revision+9))
 	}
 	return f
 }
@@ -42,10 +44,12 @@ func TestPruneArchive(t *testing.T) {
 	t.Parallel()
 	const all = "a b c d e"
 	denyDeletionOf := func(prefix string) func(*fixture) {
-		return func(f *fixture) { f.Store = faultyStore{Store: f.Store, prefix: prefix, delErr: errCold} }
+		return func(f *fixture) {
+			f.Store = catalogtest.FaultyStore{Store: f.Store, Prefix: prefix, DelErr: catalogtest.ColdError()}
+		}
 	}
 	denyReadsOf := func(prefix string) func(*fixture) {
-		return func(f *fixture) { *f = f.withColdObjects(prefix) }
+		return func(f *fixture) { *f = f.WithColdObjects(prefix) }
 	}
 
 	for name, test := range map[string]struct {
@@ -76,12 +80,12 @@ func TestPruneArchive(t *testing.T) {
 		},
 		// Storing e again with an age of 9 days makes all other backups newer than e by the object store's clock.
 		"backups that are old only by the writer's clock are kept": {
-			change:           func(f *fixture) { f.addBackup("e", format.AnySchedule, 50, 9*day) },
+			change:           func(f *fixture) { f.AddBackup("e", format.AnySchedule, 50, 9*day) },
 			wantBackups:      all,
 			wantArchiveStart: 10,
 		},
 		"a scheduled backup leaves the pruning to its schedule": {
-			change:           func(f *fixture) { f.addBackup("b", "monthly", 20, 3*day) },
+			change:           func(f *fixture) { f.AddBackup("b", "monthly", 20, 3*day) },
 			wantBackups:      all,
 			wantArchiveStart: 10,
 		},
@@ -97,7 +101,7 @@ func TestPruneArchive(t *testing.T) {
 			wantArchiveStart: 30,
 		},
 		"the archive does not start at a damaged snapshot": {
-			change:           func(f *fixture) { f.damageSnapshot("d") },
+			change:           func(f *fixture) { damageSnapshot(*f, "d") },
 			wantBackups:      "b c d e",
 			wantArchiveStart: 30,
 		},
@@ -107,7 +111,7 @@ func TestPruneArchive(t *testing.T) {
 			wantArchiveStart: 10,
 		},
 		"a branch that was rolled back is not pruned": {
-			change:           func(f *fixture) { f.rolledBackTo(45).addBackup("f", format.AnySchedule, 70, 0) },
+			change:           func(f *fixture) { f.RolledBackTo(45).AddBackup("f", format.AnySchedule, 70, 0) },
 			wantBackups:      all + " f",
 			wantArchiveStart: 10,
 		},
@@ -130,11 +134,11 @@ func TestPruneArchive(t *testing.T) {
 				test.change(&f)
 			}
 
-			if _, err := f.pruneAsLeader(test.period); (err != nil) != test.wantError {
+			if _, err := pruneAsLeader(f, test.period); (err != nil) != test.wantError {
 				t.Errorf("Prune: error = %v, want an error: %t", err, test.wantError)
 			}
-			f.wantBackups(test.wantBackups)
-			if got := f.catalog().Branches[0].Deltas[0].Start.Revision; got != test.wantArchiveStart {
+			f.WantBackups(test.wantBackups)
+			if got := f.List().Branches[0].Deltas[0].Start.Revision; got != test.wantArchiveStart {
 				t.Errorf("the archive starts after revision %d, want %d", got, test.wantArchiveStart)
 			}
 		})
@@ -145,20 +149,20 @@ func TestPruneArchive(t *testing.T) {
 func TestPruneArchiveDeletesOnlyAutomaticOrphans(t *testing.T) {
 	f := newUnscheduled(t)
 	for _, name := range []string{format.ArchiveBackupPrefix + "1-x.db.zst", "manual-x.db.zst"} {
-		f.put(path.Join(testCluster, format.DataDir, name), nil, orphanAge+day)
+		f.Put(path.Join(testCluster, format.DataDir, name), nil, prune.OrphanAge+day)
 	}
 
-	_, err := f.pruneAsLeader(time.Second)
+	_, err := pruneAsLeader(f, time.Second)
 	must(t, err)
-	if got, want := f.names(format.DataDir), "b d e manual"; got != want {
+	if got, want := f.Names(format.DataDir), "b d e manual"; got != want {
 		t.Errorf("remaining snapshots = %q, want %q", got, want)
 	}
 }
 
 // pruneAsLeader prunes from the newest automatic backup. Like the leader, it turns problems into an error.
-func (f fixture) pruneAsLeader(period time.Duration) (Pruned, error) {
-	automatic := f.catalog().NewestBranch().ArchiveBackups()
-	pruned, err := f.Prune(f.t.Context(), automatic[len(automatic)-1], Keep{MaxAge: period})
+func pruneAsLeader(f fixture, period time.Duration) (prune.Result, error) {
+	automatic := f.List().NewestBranch().ArchiveBackups()
+	pruned, err := prune.Apply(f.T.Context(), f.Repository, automatic[len(automatic)-1], prune.Keep{MaxAge: period})
 	if err == nil && len(pruned.Unreadable) > 0 {
 		err = errors.New(pruned.Describe(f.Repository, nil))
 	}

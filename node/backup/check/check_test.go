@@ -1,4 +1,4 @@
-package catalog
+package check_test
 
 import (
 	"context"
@@ -7,20 +7,23 @@ import (
 	"strings"
 	"testing"
 
+	"raftsman.dev/node/backup/check"
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/backup/prune"
+	"raftsman.dev/node/nodetest/catalogtest"
 )
 
 // newArchiveFixture returns a repository with a backup at revision 5, and three consecutive deltas that end at the
 // revisions 11, 21 and 31.
 func newArchiveFixture(t *testing.T) (fixture, format.Manifest, []format.Delta) {
-	f := newFixture(t)
-	m := f.addBackup("base", "daily", 5, day)
+	f := catalogtest.New(t)
+	m := f.AddBackup("base", "daily", 5, day)
 
 	var deltas []format.Delta
 	var previous *format.Delta
 	for first := int64(2); first < 30; first += 10 {
-		d, err := f.PutDelta(t.Context(), testCluster, 1, previous, f.draft(first, first+9))
+		d, err := f.PutDelta(t.Context(), testCluster, 1, previous, f.Draft(first, first+9))
 		must(t, err)
 		deltas = append(deltas, d)
 		previous = &d
@@ -28,27 +31,11 @@ func newArchiveFixture(t *testing.T) (fixture, format.Manifest, []format.Delta) 
 	return f, m, deltas
 }
 
-// check runs Check with a download budget of readBytes, and returns its findings and the first branch.
-func (f fixture) check(readBytes int64) (Findings, *Branch) {
-	all, err := f.Catalogs(f.t.Context())
-	must(f.t, err)
-	findings, err := f.Check(f.t.Context(), all, readBytes)
-	must(f.t, err)
-	return findings, all[0].Branches[0]
-}
-
-func (f fixture) flipLastBit(object string) {
-	content, err := os.ReadFile(f.file(object))
-	must(f.t, err)
-	content[len(content)-1] ^= 1
-	f.put(object, content, 0)
-}
-
-// Check reports each kind of object if it is missing or damaged. States that depend on the object no longer count as
+// Catalogs reports each kind of object if it is missing or damaged. States that depend on the object no longer count as
 // restorable.
 func TestCheckFindsMissingAndDamagedObjects(t *testing.T) {
-	remove := func(f fixture, object string) { must(t, os.Remove(f.file(object))) }
-	truncate := func(f fixture, object string) { must(t, os.Truncate(f.file(object), 3)) }
+	remove := func(f fixture, object string) { must(t, os.Remove(f.File(object))) }
+	truncate := func(f fixture, object string) { must(t, os.Truncate(f.File(object), 3)) }
 
 	for name, test := range map[string]struct {
 		harm      func(fixture, string)
@@ -59,14 +46,14 @@ func TestCheckFindsMissingAndDamagedObjects(t *testing.T) {
 	}{
 		"missing snapshot":   {harm: remove, object: "snapshot", want: "is missing"},
 		"truncated snapshot": {harm: truncate, object: "snapshot", want: "is damaged"},
-		"flipped snapshot":   {harm: fixture.flipLastBit, object: "snapshot", readBytes: 1 << 20, want: "is damaged"},
+		"flipped snapshot":   {harm: fixture.FlipLastBit, object: "snapshot", readBytes: 1 << 20, want: "is damaged"},
 		"missing manifest":   {harm: remove, object: "manifest", want: "manifest of backup base"},
 		"truncated manifest": {harm: truncate, object: "manifest", want: "is damaged"},
 		"missing first":      {harm: remove, object: "first", want: "revision 11 is missing", lastState: 5},
 		"missing delta":      {harm: remove, object: "delta", want: "revision 21 is missing", lastState: 11},
 		"truncated delta":    {harm: truncate, object: "delta", want: "is damaged", lastState: 11},
 		"flipped delta": {
-			harm:      fixture.flipLastBit,
+			harm:      fixture.FlipLastBit,
 			object:    "delta",
 			readBytes: 1 << 20,
 			want:      "is damaged",
@@ -74,7 +61,7 @@ func TestCheckFindsMissingAndDamagedObjects(t *testing.T) {
 		},
 	} {
 		f, m, deltas := newArchiveFixture(t)
-		findings, _ := f.check(ReadEverything)
+		findings, _ := f.Check(check.ReadEverything)
 		if len(findings.Problems)+len(findings.Warnings) > 0 {
 			t.Fatalf("before the damage: findings = %+v, want no problems or warnings", findings)
 		}
@@ -89,7 +76,7 @@ func TestCheckFindsMissingAndDamagedObjects(t *testing.T) {
 			"delta":    deltas[1].Path,
 		}[test.object])
 
-		findings, branch := f.check(test.readBytes)
+		findings, branch := f.Check(test.readBytes)
 		lastState := int64(0)
 		for _, r := range branch.Ranges() {
 			lastState = r.Last
@@ -116,15 +103,15 @@ func (s versionedStore) GetOriginal(ctx context.Context, name string) (io.ReadCl
 // If a manifest, a snapshot or a delta is overwritten with junk, its original version is used.
 func TestOverwrittenObjectsUseTheirOriginalVersions(t *testing.T) {
 	f, m, deltas := newArchiveFixture(t)
-	originals := newFixture(t)
+	originals := catalogtest.New(t)
 	must(t, os.CopyFS(originals.Store.String(), os.DirFS(f.Store.String())))
 	f.Store = versionedStore{Store: f.Store, originals: originals.Store}
 
 	for _, object := range []string{format.ManifestPath(testCluster, m.Name), m.DataPath(), deltas[1].Path} {
-		f.put(object, []byte("junk"), 0)
+		f.Put(object, []byte("junk"), 0)
 	}
 
-	findings, branch := f.check(0)
+	findings, branch := f.Check(0)
 	if len(findings.Problems) > 0 {
 		t.Errorf("Problems = %q, want none", findings.Problems)
 	}
@@ -136,14 +123,14 @@ func TestOverwrittenObjectsUseTheirOriginalVersions(t *testing.T) {
 // Deltas that were pruned are not reported as missing.
 func TestCheckIgnoresPrunedDeltas(t *testing.T) {
 	f, _, _ := newArchiveFixture(t)
-	pruned, err := f.Prune(t.Context(), f.addBackup("next", "daily", 25, 0), Keep{Count: 1})
+	pruned, err := prune.Apply(t.Context(), f.Repository, f.AddBackup("next", "daily", 25, 0), prune.Keep{Count: 1})
 	must(t, err)
 
 	// The deltas that end at the revisions 11 and 21 precede the remaining backup.
 	if pruned.Deltas != 2 {
 		t.Errorf("Prune deleted %d deltas, want 2", pruned.Deltas)
 	}
-	if findings, _ := f.check(ReadEverything); len(findings.Problems) > 0 {
+	if findings, _ := f.Check(check.ReadEverything); len(findings.Problems) > 0 {
 		t.Errorf("Problems = %q, want none", findings.Problems)
 	}
 }

@@ -1,4 +1,4 @@
-package catalog
+package check
 
 import (
 	"cmp"
@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/wait"
 )
@@ -32,21 +33,21 @@ var ErrNoArchive = errors.New("the branch has no archive")
 // SurveyBefore starts the verification of the archive before m, a new backup whose manifest is not written yet. Unless
 // startOver is set, it skips what earlier verifications have covered. It returns ErrNoArchive, or an error if the
 // object store fails.
-func (r Repository) SurveyBefore(ctx context.Context, m format.Manifest, startOver bool) (*Survey, error) {
-	c, backups, err := r.listBackups(ctx, m.ClusterID)
+func SurveyBefore(ctx context.Context, r catalog.Repository, m format.Manifest, startOver bool) (*Survey, error) {
+	c, backups, err := r.ListBackups(ctx, m.ClusterID)
 	if err != nil {
 		return nil, err
 	}
-	earlier, _ := newestProof(backups, m.Branch)
+	earlier, _ := catalog.NewestProof(backups, m.Branch)
 	base, resumes := resumeBase(backups, m, earlier.Resume)
 
-	scan, err := r.awaitArchive(ctx, c, m, earlier)
+	scan, err := awaitArchive(ctx, r, c, m, earlier)
 	if err != nil {
 		return nil, err
 	}
 	resumes = resumes && !startOver
 	if resumes {
-		if resumes, err = r.isUnchanged(ctx, scan, earlier, backups); err != nil {
+		if resumes, err = isUnchanged(ctx, r, scan, earlier, backups); err != nil {
 			return nil, err
 		}
 	}
@@ -57,12 +58,12 @@ func (r Repository) SurveyBefore(ctx context.Context, m format.Manifest, startOv
 		keep = scan.countSince(base.Revision) + 1
 	}
 	m.Stored = r.Now()
-	if err := r.addArchive(ctx, c, append(backups, m), keep); err != nil {
+	if err := r.AddArchive(ctx, c, append(backups, m), keep); err != nil {
 		return nil, err
 	}
-	b := c.branchOf(m)
+	b := branchOf(c, m)
 	if b == nil {
-		return nil, errors.New("the location has too many histories of this cluster: run `" + r.listCommand() + "`")
+		return nil, errors.New("the location has too many histories of this cluster: run `" + r.ListCommand() + "`")
 	}
 
 	s := newSurvey(b, m)
@@ -75,16 +76,16 @@ func (r Repository) SurveyBefore(ctx context.Context, m format.Manifest, startOv
 		isFailedBase := startOver && other.Data == base.Data
 		return !other.Suspect && !isFailedBase
 	})
-	if err := r.readBackups(ctx, s, doubtful); err != nil {
+	if err := readBackups(ctx, r, s, doubtful); err != nil {
 		return nil, err
 	}
-	return s, r.readDeltas(ctx, s)
+	return s, readDeltas(ctx, r, s)
 }
 
 // readBackups records those of the backups that cannot be used.
-func (r Repository) readBackups(ctx context.Context, s *Survey, backups []format.Manifest) error {
+func readBackups(ctx context.Context, r catalog.Repository, s *Survey, backups []format.Manifest) error {
 	for _, m := range backups {
-		lost, err := r.verify(ctx, r.snapshotObject(m))
+		lost, err := verify(ctx, r, snapshotObject(r, m))
 		if err != nil {
 			return err
 		}
@@ -96,17 +97,17 @@ func (r Repository) readBackups(ctx context.Context, s *Survey, backups []format
 }
 
 // newSurvey returns a survey of the archive of b up to its backup m.
-func newSurvey(b *Branch, m format.Manifest) *Survey {
-	backups := slices.DeleteFunc(b.bases(), func(other format.Manifest) bool {
+func newSurvey(b *catalog.Branch, m format.Manifest) *Survey {
+	backups := slices.DeleteFunc(b.Bases(), func(other format.Manifest) bool {
 		return other.Data == m.Data || !isAtOrBefore(other, m.BranchEnd())
 	})
-	return &Survey{Branch: b, backups: append(backups, m), reported: b.retainedProof().Damage}
+	return &Survey{Branch: b, backups: append(backups, m), reported: b.RetainedProof().Damage}
 }
 
 // continueFrom adopts the earlier results, and skips the backups before base.
 func (s *Survey) continueFrom(base format.Manifest) {
 	s.continues = true
-	s.proof = s.Branch.retainedProof()
+	s.proof = s.Branch.RetainedProof()
 	s.proof.Unchecked = ""
 	for i := range s.proof.Damage {
 		s.proof.Damage[i].Known = true
@@ -117,7 +118,7 @@ func (s *Survey) continueFrom(base format.Manifest) {
 }
 
 // branchOf returns the branch to which the backup m was written, or nil if the catalog has no room for that branch.
-func (c *Catalog) branchOf(m format.Manifest) *Branch {
+func branchOf(c *catalog.Catalog, m format.Manifest) *catalog.Branch {
 	isM := func(other format.Manifest) bool { return other.Data == m.Data }
 	for _, b := range c.Branches {
 		if b.Number == m.Branch && slices.ContainsFunc(b.Backups, isM) {
@@ -140,7 +141,7 @@ func resumeBase(backups []format.Manifest, m format.Manifest, resume format.End)
 	if len(usable) == 0 {
 		return format.Manifest{}, false
 	}
-	return slices.MaxFunc(usable, compareBackups), true
+	return slices.MaxFunc(usable, catalog.CompareBackups), true
 }
 
 // archiveScan summarizes a listing of one branch's deltas in little memory.
@@ -157,11 +158,11 @@ type archiveScan struct {
 type revisionSpan struct{ first, last int64 }
 
 // awaitArchive lists the deltas of m's branch, after it has given the leader time to upload the changes before m.
-func (r Repository) awaitArchive(
-	ctx context.Context, c *Catalog, m format.Manifest, earlier format.Proof,
+func awaitArchive(
+	ctx context.Context, r catalog.Repository, c *catalog.Catalog, m format.Manifest, earlier format.Proof,
 ) (archiveScan, error) {
 	for attempt := range wait.Backoff(ctx, minUploadPause, maxUploadPause) {
-		scan, err := r.scanArchive(ctx, c, m.Branch, earlier)
+		scan, err := scanArchive(ctx, r, c, m.Branch, earlier)
 		if err != nil {
 			return archiveScan{}, err
 		}
@@ -182,10 +183,10 @@ func (r Repository) awaitArchive(
 
 // scanArchive does not verify signatures, which is slow. A forged name can only cause additional work, because the
 // survey itself uses a catalog.
-func (r Repository) scanArchive(
-	ctx context.Context, c *Catalog, branch int, earlier format.Proof,
+func scanArchive(
+	ctx context.Context, r catalog.Repository, c *catalog.Catalog, branch int, earlier format.Proof,
 ) (scan archiveScan, _ error) {
-	err := r.eachDelta(ctx, c, func(d format.Delta) {
+	err := r.EachDelta(ctx, c, func(d format.Delta) {
 		if d.Branch != branch {
 			return
 		}
@@ -227,18 +228,18 @@ func (s archiveScan) hasGapIn(p format.Period) bool {
 }
 
 // isUnchanged reports whether the earlier results still describe the objects, as far as the listing reveals changes.
-func (r Repository) isUnchanged(
-	ctx context.Context, scan archiveScan, earlier format.Proof, backups []format.Manifest,
+func isUnchanged(
+	ctx context.Context, r catalog.Repository, scan archiveScan, earlier format.Proof, backups []format.Manifest,
 ) (bool, error) {
 	if slices.ContainsFunc(earlier.Proven, func(p format.Proven) bool { return scan.hasGapIn(p.Period) }) {
 		return false, nil
 	}
-	if lost, err := r.isAnyLost(ctx, scan.touched); lost || err != nil {
+	if lost, err := isAnyLost(ctx, r, scan.touched); lost || err != nil {
 		return false, err
 	}
 
 	for _, d := range earlier.Damage {
-		if repaired, err := r.isRepaired(ctx, d, scan, backups); repaired || err != nil {
+		if repaired, err := isRepaired(ctx, r, d, scan, backups); repaired || err != nil {
 			return false, err
 		}
 	}
@@ -247,11 +248,11 @@ func (r Repository) isUnchanged(
 
 // isRepaired reports whether the damaged objects can now be read, for example because a user has copied them back from
 // a replica of the bucket.
-func (r Repository) isRepaired(
-	ctx context.Context, damage format.Damage, scan archiveScan, backups []format.Manifest,
+func isRepaired(
+	ctx context.Context, r catalog.Repository, damage format.Damage, scan archiveScan, backups []format.Manifest,
 ) (bool, error) {
 	if i := slices.IndexFunc(backups, func(m format.Manifest) bool { return m.Data == damage.Snapshot }); i >= 0 {
-		lost, err := r.verify(ctx, r.snapshotObject(backups[i]))
+		lost, err := verify(ctx, r, snapshotObject(r, backups[i]))
 		return lost == nil && err == nil, err
 	}
 
@@ -259,17 +260,17 @@ func (r Repository) isRepaired(
 	if damage.Mismatch || len(deltas) == 0 {
 		return false, nil
 	}
-	lost, err := r.isAnyLost(ctx, deltas)
+	lost, err := isAnyLost(ctx, r, deltas)
 	return !lost && err == nil, err
 }
 
 // isAnyLost reports whether any of the deltas is missing, damaged or inaccessible.
-func (r Repository) isAnyLost(ctx context.Context, deltas []format.Delta) (bool, error) {
+func isAnyLost(ctx context.Context, r catalog.Repository, deltas []format.Delta) (bool, error) {
 	meter := r.Progress.Count("checking the archive for changes", "deltas", int64(len(deltas)))
 	defer meter.Done()
 
 	for _, err := range r.FetchAll(ctx, deltas) {
-		if IsLost(err) {
+		if catalog.IsLost(err) {
 			return true, nil
 		}
 		if err != nil {

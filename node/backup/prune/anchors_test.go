@@ -1,4 +1,4 @@
-package catalog
+package prune_test
 
 import (
 	"context"
@@ -12,31 +12,18 @@ import (
 	"testing/iotest"
 	"time"
 
+	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/check"
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/backup/prune"
+	"raftsman.dev/node/nodetest/catalogtest"
 )
 
 // damageSnapshot flips one bit in the named backup's snapshot, without changing its size. The fixture's snapshots all
 // have the content "snapshot".
-func (f fixture) damageSnapshot(name string) {
-	f.put(path.Join(f.cluster, format.DataDir, name+"-x.db.zst"), []byte("snapshou"), 0)
-}
-
-// newScheduled returns a repository with five daily backups, and the deltas between them. Backup a belongs to the given
-// schedule, and the others belong to the schedule "own", which the tests prune:
-//
-//	backup        a    b    c    d    e
-//	revision      10   20   30   40   50
-//	age in days   4    3    2    1    0
-func newScheduled(t *testing.T, schedule string) (f fixture, newest format.Manifest) {
-	f = newFixture(t)
-	for i, name := range strings.Split("abcde", "") {
-		revision := int64(10 * (i + 1))
-		newest = f.addBackup(name, schedule, revision, time.Duration(4-i)*day)
-		f.addDelta(revision+1, revision+10)
-		schedule = "own"
-	}
-	return f, newest
+func damageSnapshot(f fixture, name string) {
+	f.Put(path.Join(f.Cluster, format.DataDir, name+"-x.db.zst"), []byte("snapshou"), 0)
 }
 
 // Pruning also deletes the deltas before the oldest remaining backup, so it relies on that backup. If a backup that the
@@ -44,25 +31,25 @@ func newScheduled(t *testing.T, schedule string) (f fixture, newest format.Manif
 func TestPruneKeepsSubstitutesForDamagedBackups(t *testing.T) {
 	t.Parallel()
 	const manual = "" // a backup without a schedule, which is never pruned
-	keepDAndE := Keep{MaxAge: day}
+	keepDAndE := prune.Keep{MaxAge: day}
 
 	for name, test := range map[string]struct {
 		scheduleOfA      string
-		keep             Keep
+		keep             prune.Keep
 		damaged          string
 		wantBackups      string
 		wantArchiveStart int64 // the start revision of the first remaining delta
 	}{
 		"a count includes only intact backups": {
 			scheduleOfA:      "own",
-			keep:             Keep{Count: 2},
+			keep:             prune.Keep{Count: 2},
 			damaged:          "d",
 			wantBackups:      "c d e",
 			wantArchiveStart: 30,
 		},
 		"nothing is deleted if the newest backup is damaged": {
 			scheduleOfA:      "own",
-			keep:             Keep{Count: 2},
+			keep:             prune.Keep{Count: 2},
 			damaged:          "e",
 			wantBackups:      "a b c d e",
 			wantArchiveStart: 10,
@@ -90,22 +77,22 @@ func TestPruneKeepsSubstitutesForDamagedBackups(t *testing.T) {
 		},
 		"the next backup is the substitute for another schedule's backup": {
 			scheduleOfA:      "other",
-			keep:             Keep{Count: 1},
+			keep:             prune.Keep{Count: 1},
 			damaged:          "a",
 			wantBackups:      "a b e",
 			wantArchiveStart: 10,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f, newest := newScheduled(t, test.scheduleOfA)
+			f, newest := catalogtest.NewScheduled(t, test.scheduleOfA)
 			for backup := range strings.FieldsSeq(test.damaged) {
-				f.damageSnapshot(backup)
+				damageSnapshot(f, backup)
 			}
 
-			pruned, err := f.Prune(t.Context(), newest, test.keep)
-			wantContains(t, pruned.Describe(f.Repository, err), "damaged")
-			f.wantBackups(test.wantBackups)
-			if got := f.catalog().Branches[0].Deltas[0].Start.Revision; got != test.wantArchiveStart {
+			pruned, err := prune.Apply(t.Context(), f.Repository, newest, test.keep)
+			catalogtest.WantContains(t, pruned.Describe(f.Repository, err), "damaged")
+			f.WantBackups(test.wantBackups)
+			if got := f.List().Branches[0].Deltas[0].Start.Revision; got != test.wantArchiveStart {
 				t.Errorf("the archive starts after revision %d, want %d", got, test.wantArchiveStart)
 			}
 		})
@@ -142,17 +129,19 @@ func (s *watchedStore) Get(ctx context.Context, name string) (io.ReadCloser, err
 // Pruning deletes nothing if a download fails. It downloads only the backup that becomes the start of the archive, and
 // does so only once.
 func TestPruneDownloadsOnlyTheBackupItReliesOn(t *testing.T) {
-	// Test both Prune and PruneArchive, each with the backups a to e and a limit that makes c the start of the archive.
-	// The newest backup counts as verified already, as it does after a real backup.
-	scheduled, newest := newScheduled(t, "own")
-	scheduled.Verdicts = &Verdicts{}
-	must(t, scheduled.CheckReadBack(t.Context(), newest))
+	// Test both a schedule and the leader, each with the backups a to e and a limit that makes c the start of the
+	// archive. The newest backup counts as verified already, as it does after a real backup.
+	scheduled, newest := catalogtest.NewScheduled(t, "own")
+	scheduled.Verdicts = &catalog.Verdicts{}
+	must(t, check.ReadBack(t.Context(), scheduled.Repository, newest))
 	unscheduled := newUnscheduled(t)
 	const period = 15 * time.Second
 
-	for f, prune := range map[*fixture]func() (Pruned, error){
-		&scheduled:   func() (Pruned, error) { return scheduled.Prune(t.Context(), newest, Keep{Count: 3}) },
-		&unscheduled: func() (Pruned, error) { return unscheduled.pruneAsLeader(period) },
+	for f, prune := range map[*fixture]func() (prune.Result, error){
+		&scheduled: func() (prune.Result, error) {
+			return prune.Apply(t.Context(), scheduled.Repository, newest, prune.Keep{Count: 3})
+		},
+		&unscheduled: func() (prune.Result, error) { return pruneAsLeader(unscheduled, period) },
 	} {
 		// While every download ends in an error, nothing may be deleted.
 		store := &watchedStore{Store: f.Store, end: syscall.ECONNRESET}
@@ -160,7 +149,7 @@ func TestPruneDownloadsOnlyTheBackupItReliesOn(t *testing.T) {
 		if _, err := prune(); !errors.Is(err, syscall.ECONNRESET) {
 			t.Errorf("pruning with a failing download: error = %v, want ECONNRESET", err)
 		}
-		f.wantBackups("a b c d e")
+		f.WantBackups("a b c d e")
 
 		// With working downloads, the first call verifies c and prunes. The other calls have nothing to verify.
 		store.end = io.EOF
@@ -175,15 +164,15 @@ func TestPruneDownloadsOnlyTheBackupItReliesOn(t *testing.T) {
 	}
 }
 
-// Delete protects the last intact backup, but deletes a damaged backup.
+// DeleteBackup protects the last intact backup, but deletes a damaged backup.
 func TestDeleteProtectsTheLastIntactBackup(t *testing.T) {
-	f := newFixture(t)
-	f.addBackup("a", "", 10, 2*day)
-	f.addBackup("b", "", 20, day)
-	f.damageSnapshot("b")
+	f := catalogtest.New(t)
+	f.AddBackup("a", "", 10, 2*day)
+	f.AddBackup("b", "", 20, day)
+	damageSnapshot(f, "b")
 
-	_, err := f.Delete(t.Context(), "", "a")
-	wantContains(t, err, "no other intact backup")
-	_, err = f.Delete(t.Context(), "", "b")
+	_, err := prune.DeleteBackup(t.Context(), f.Repository, "", "a")
+	catalogtest.WantContains(t, err, "no other intact backup")
+	_, err = prune.DeleteBackup(t.Context(), f.Repository, "", "b")
 	must(t, err)
 }

@@ -18,8 +18,8 @@ import (
 // A location does not record whether a schedule still runs. The period of a cluster with scheduled backups is therefore
 // longer than anything that a running schedule keeps: the time that its limits cover, plus its longest possible pause.
 
-// minPause exceeds a month, so that it covers a monthly schedule whose backups do not reveal its interval.
-const minPause = 35 * 24 * time.Hour
+// MinPause exceeds a month, so that it covers a monthly schedule whose backups do not reveal its interval.
+const MinPause = 35 * 24 * time.Hour
 
 // unlimited is the period of a schedule without a recorded limit. It is short enough not to overflow in a sum.
 const unlimited = 90 * 365 * 24 * time.Hour
@@ -42,7 +42,7 @@ func bySchedule(backups []format.Manifest) map[string]scheduleBackups {
 // pause by either clock, and assumes about a month if there is only one backup.
 func (s scheduleBackups) interval() time.Duration {
 	if len(s) == 1 {
-		return minPause
+		return MinPause
 	}
 
 	longest := time.Second
@@ -67,7 +67,7 @@ func (s scheduleBackups) covered() time.Duration {
 
 // longestPause returns how long the cluster may store no backup although its schedules run.
 func (c *Catalog) longestPause() time.Duration {
-	pause := minPause
+	pause := MinPause
 	for _, s := range bySchedule(c.ownBackups()) {
 		pause = max(pause, 2*s.interval())
 	}
@@ -102,48 +102,9 @@ func (b *Branch) ArchiveBackups() []format.Manifest {
 	return slices.DeleteFunc(b.OwnBackups(), func(m format.Manifest) bool { return m.Schedule != format.AnySchedule })
 }
 
-// boundArchive lets the archive of the current branch start at the last usable automatic backup before the period. c is
-// the catalog of the backup newest, at which the period ends.
-func (p *prunePlan) boundArchive(c *Catalog, newest format.Manifest) {
-	b := p.series[0]
-	period, isBounded := c.ArchivePeriod(p.keep.MaxAge)
-	// An inaccessible manifest may belong to a schedule that keeps more.
-	isBounded = isBounded && len(c.inaccessibleBackups()) == 0
-
-	base := -1
-	for i, m := range b.Backups {
-		if m.Schedule != format.AnySchedule || m.Branch != b.Number {
-			continue
-		}
-		// The object store's clock or a leader's clock may have jumped, so the smaller age counts.
-		age := min(newest.Stored.Sub(m.Stored), newest.Started.Sub(m.Started))
-		if !isBounded || age <= max(period, p.lockPeriod) {
-			break
-		}
-		if m.Intact() {
-			base = i
-		}
-	}
-	if base < 0 && !newest.Scheduled() {
-		delete(p.oldestKept, b) // a manual backup may be the base of the deltas before the first automatic backup
-		return
-	}
-
-	for _, m := range slices.Backward(b.Backups[:max(base, 0)]) {
-		switch {
-		case p.isExpired(m):
-		case m.Schedule == format.AnySchedule && m.Branch == b.Number:
-			p.expired = append(p.expired, m)
-		default:
-			p.released[m.DataPath()] = true
-		}
-	}
-	p.findOldest()
-}
-
-// prunedUpTo returns the revision up to which pruning may have deleted the branch's deltas. That is the revision of the
+// PrunedUpTo returns the revision up to which pruning may have deleted the branch's deltas. That is the revision of the
 // oldest backup that is not manual, or of the oldest automatic backup if a schedule has ever paused.
-func (b *Branch) prunedUpTo() int64 {
+func (b *Branch) PrunedUpTo() int64 {
 	i := slices.IndexFunc(b.Backups, func(m format.Manifest) bool { return m.Schedule != "" })
 	if i < 0 {
 		return 0
@@ -151,8 +112,8 @@ func (b *Branch) prunedUpTo() int64 {
 
 	automatic := b.ArchiveBackups()
 	for _, s := range bySchedule(b.Backups) {
-		pause := max(s.interval(), b.lastStored().Sub(s[len(s)-1].Stored))
-		if len(automatic) > 0 && pause > minPause {
+		pause := max(s.interval(), b.LastStored().Sub(s[len(s)-1].Stored))
+		if len(automatic) > 0 && pause > MinPause {
 			return automatic[0].Revision
 		}
 	}

@@ -1,0 +1,3 @@
+package prune
+
+const OrphanAge = orphanAge
