@@ -119,14 +119,16 @@ func extract(ctx context.Context, file *os.File, format packing, out io.Writer, 
 
 	database := bufio.NewReader(content)
 	if found, err := isDatabase(database); !found {
-		return cmp.Or(err, errNoSnapshot)
+		return cmp.Or(err, noSnapshotError())
 	}
 	_, err = io.Copy(out, database)
 	return err
 }
 
-var errNoSnapshot = fmt.Errorf("it contains no etcd snapshot; if the snapshot is inside a tar file or another "+
-	"compressed file, extract it first: %w", ErrInvalid)
+func noSnapshotError() error {
+	return fmt.Errorf("it contains no etcd snapshot; if the snapshot is inside a tar file or another compressed "+
+		"file, extract it first: %w", ErrInvalid)
+}
 
 // isDatabase reports whether the stream starts like a database, without consuming any bytes.
 func isDatabase(stream *bufio.Reader) (bool, error) {
@@ -186,7 +188,7 @@ func openInZip(packed *io.SectionReader) (io.ReadCloser, error) {
 
 	switch len(snapshots) {
 	case 0:
-		return nil, errNoSnapshot
+		return nil, noSnapshotError()
 	case 1:
 		return snapshots[0].Open()
 	}
