@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"raftsman.dev/node/metrics"
-	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/clustertime"
 	"raftsman.dev/node/replication/membership"
 	"raftsman.dev/node/replication/runner"
@@ -56,8 +55,8 @@ func registerVersion(r *metrics.Registry) {
 	}, func(s metrics.Series) { s.Value(1, strings.TrimSuffix(etcdapi.StorageVersion, ".0")) })
 }
 
-// Backend adapts the member's components to the interfaces that the etcd services need. It implements Member, KV, Auth
-// and Maintenance from package etcdapi.
+// Backend adapts the member's components to the interfaces that the etcd services need. It implements Member, KV and
+// Auth from package etcdapi, and most of Maintenance.
 type Backend struct {
 	Disk       *storage.Disk
 	Runner     *runner.Runner
@@ -82,7 +81,7 @@ func (b Backend) services() etcdapi.Services {
 		Leases:       b.Leases,
 		Cluster:      b.Membership,
 		Upgrade:      b.Upgrade,
-		Maintenance:  b,
+		Maintenance:  &maintenance{Backend: b, size: recentSize{measure: b.Disk.Store.Size}},
 		Auth:         b,
 		Logins:       b.Logins,
 		Time:         b.Clock.Read,
@@ -176,24 +175,6 @@ func (b Backend) AuthorizeLease(r auth.Rights, access auth.Access, id int64) err
 // HashKeys implements etcdapi.Maintenance.
 func (b Backend) HashKeys(ctx context.Context, at kv.Revision, budget kv.Budget) (kv.KeysHash, error) {
 	return b.Disk.Store.HashKeys(ctx, at, budget)
-}
-
-// Status implements etcdapi.Maintenance.
-func (b Backend) Status() etcdapi.Status {
-	status := b.Runner.Status()
-	stored := b.Disk.Store.Size()
-	return etcdapi.Status{
-		DBSize:      stored,
-		DBSizeInUse: b.Disk.Store.UsedBytes(),
-		DBSizeQuota: b.Disk.QuotaBytes(stored),
-		NoSpace:     b.Runner.NoSpace(),
-		Alarms:      b.Disk.Store.Alarms(),
-		Unhealthy:   b.Readiness.Verdict().Unhealthy,
-		Leader:      uint64(status.Leader),
-		Index:       uint64(status.Commit),
-		Applied:     uint64(status.Applied),
-		Learner:     status.Suffrage(status.Self) == raft.SuffrageLearner,
-	}
 }
 
 // Header implements etcdapi.Member.
