@@ -2,6 +2,7 @@ package etcdapi
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -203,33 +204,31 @@ func (s *leaseServer) attachedKeys(ctx context.Context, id int64) ([][]byte, err
 		return nil, err
 	}
 
-	eachKey := func(f func(key []byte)) error {
-		return slot.Run(func() error {
-			return v.LeaseKeys(id, func(key []byte) bool {
-				f(key)
-				return true
-			})
+	var keys [][]byte
+	err = grpclimit.ResponseMemory(ctx).Build(ctx, func(reserve func(bytes int) error) error {
+		return slot.Run(func() (err error) {
+			keys, err = readLeaseKeys(v, id, reserve)
+			return err
 		})
-	}
-
-	// Measure the keys first, so that the memory for the response can be reserved before it is built.
-	count, size := 0, 0
-	err = eachKey(func(key []byte) {
-		count++
-		size += len(key)
 	})
-	if err != nil {
-		return nil, err
-	}
-
-	// The encoder frees only nested messages as it goes, not byte fields, so these keys are briefly in memory twice.
-	if err := grpclimit.ResponseMemory(ctx).Await(ctx, 2*size+count*listedKeyBytes); err != nil {
-		return nil, err
-	}
-
-	keys := make([][]byte, 0, count)
-	err = eachKey(func(key []byte) { keys = append(keys, bytes.Clone(key)) })
 	return keys, err
+}
+
+// readLeaseKeys returns a lease's keys, and calls reserve with the memory for each key before it copies the key.
+func readLeaseKeys(v *kv.View, id int64, reserve func(bytes int) error) (keys [][]byte, _ error) {
+	var noMemory error
+	err := v.LeaseKeys(id, func(key []byte) bool {
+		// The encoder frees only nested messages as it goes, not byte fields, so the keys are briefly in memory twice.
+		if noMemory = reserve(2*len(key) + listedKeyBytes); noMemory != nil {
+			return false
+		}
+		keys = append(keys, bytes.Clone(key))
+		return true
+	})
+	if err := cmp.Or(noMemory, err); err != nil {
+		return nil, err
+	}
+	return keys, nil
 }
 
 func (s *leaseServer) timeToLive(

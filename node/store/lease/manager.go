@@ -464,13 +464,17 @@ func (m *Manager) asLeader(ctx context.Context, query func() (changed <-chan str
 // expiry or a checkpoint of the lease is in flight, or this member has won an election but its lessor has not begun the
 // term yet.
 func (m *Manager) awaitAnswer(ctx context.Context, query func() (changed <-chan struct{}, err error)) error {
-	timeout := m.clock.After(m.timeouts.Request)
+	var timeout <-chan time.Time // nil until the first retry, which few requests need
 	for {
 		changed, err := query()
 		inFlight := errors.Is(err, ErrExpiring) || errors.Is(err, ErrPending)
 		termIsBeginning := errors.Is(err, outcome.ErrNotLeader) && m.log.LeaderTerm() != 0
 		if !inFlight && !termIsBeginning {
 			return err
+		}
+
+		if timeout == nil {
+			timeout = m.clock.After(m.timeouts.Request)
 		}
 
 		// Wake Run, which begins the term and proposes the work that the answer depends on.
