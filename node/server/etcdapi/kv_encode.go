@@ -15,14 +15,7 @@ import (
 
 // This file encodes the responses of the KV service that contain key-value pairs. A handler builds the generated
 // message without its pairs, which is all that interceptors need. The pairs are encoded directly from the store's
-// result, so they cost no allocation of their own.
-//
-// The encoding is a list of chunks. Everything small is copied into buffers, whereas a large value is a chunk by
-// itself, which the response shares with the store's result and possibly with the range cache:
-//
-//	[header, count, pair a, pair b without its value] [value of b] [pair c, pair d]
-//
-// A shared value is charged like a copied one, because the response keeps it alive even after the cache has evicted it.
+// result, so they cost no allocation of their own, and large values are not even copied (see chunks.go).
 
 // The field numbers from etcd's rpc.proto.
 const (
@@ -38,23 +31,11 @@ const (
 	opTxn    = 4
 )
 
-const (
-	// bufferBytes is the maximum size of a buffer. With one buffer for a whole response, the result and its encoding
-	// would be in memory at the same time.
-	bufferBytes = 256 << 10
-	// sharedValueBytes is the size from which a value is not copied. A smaller value is copied faster than gRPC handles
-	// two more chunks.
-	sharedValueBytes = 1 << 10
-	// sharedValueOverhead is the bookkeeping memory for these two chunks.
-	sharedValueOverhead = 80
-)
-
 // kvResponse is a response with its pairs. It implements grpclimit.Encoder.
 type kvResponse struct {
-	parts        []responsePart
-	size         int // encoded size of the parts
-	sharedValues int // number of values that are not copied
-	sharedBytes  int // their total size
+	parts  []responsePart
+	size   int // encoded size of the parts
+	shared sharedValues
 }
 
 // responsePart is a section of an encoded response. It consists of the following, each of which is optional.
@@ -162,22 +143,17 @@ func (r *kvResponse) add(m proto.Message, pairField protowire.Number, pairs []kv
 
 	for i := range pairs {
 		r.size += fieldBytes(versionLength(&pairs[i]))
-		if bytes := len(pairs[i].Value); bytes >= sharedValueBytes {
-			r.sharedValues++
-			r.sharedBytes += bytes
-		}
+		r.shared.add(len(pairs[i].Value), 0)
 	}
 }
 
 // MemoryBytes implements grpclimit.Encoder.
-func (r *kvResponse) MemoryBytes() int { return r.size + sharedValueOverhead*r.sharedValues }
+func (r *kvResponse) MemoryBytes() int { return r.size + r.shared.overhead }
 
 // Encode implements grpclimit.Encoder. It clears each pair that it has encoded, so that the garbage collector can free
 // the pair while the next pairs are encoded.
 func (r *kvResponse) Encode() (_ mem.BufferSlice, err error) {
-	w := chunkWriter{left: r.size - r.sharedBytes}
-	w.chunks = make(mem.BufferSlice, 0, 2*r.sharedValues+w.left/bufferBytes+1)
-
+	w := newChunkWriter(r.size, r.shared)
 	for _, p := range r.parts {
 		if p.field != 0 {
 			w.makeRoom(tagBytes + protowire.SizeVarint(uint64(p.length)))
@@ -198,44 +174,4 @@ func (r *kvResponse) Encode() (_ mem.BufferSlice, err error) {
 
 	w.endChunk()
 	return w.chunks, nil
-}
-
-// chunkWriter writes an encoding of known size into a list of chunks.
-type chunkWriter struct {
-	chunks mem.BufferSlice
-	buffer []byte // the chunk that is being written; its capacity is the rest of the current buffer
-	left   int    // bytes to be copied that are not yet in chunks
-}
-
-func (w *chunkWriter) addPair(field protowire.Number, v *kv.KeyValue) {
-	if len(v.Value) < sharedValueBytes {
-		w.makeRoom(versionOverhead + len(v.Key) + len(v.Value))
-		w.buffer = appendVersion(w.buffer, field, v)
-		return
-	}
-
-	w.makeRoom(versionOverhead + len(v.Key))
-	w.buffer = appendVersionHead(w.buffer, field, v)
-	w.endChunk()
-	w.chunks = append(w.chunks, mem.SliceBuffer(v.Value))
-}
-
-// makeRoom ensures that the buffer has room for the given number of bytes, or else for all bytes that are left. The
-// unused end of the previous buffer is not charged. It is at most 4 % of the buffer, because keys are limited to 8 KiB.
-func (w *chunkWriter) makeRoom(bytes int) {
-	if min(len(w.buffer)+bytes, w.left) <= cap(w.buffer) {
-		return
-	}
-
-	w.endChunk()
-	w.buffer = make([]byte, 0, min(max(bytes, bufferBytes), w.left))
-}
-
-// endChunk appends the written bytes to the chunks. The next chunk continues in the same buffer.
-func (w *chunkWriter) endChunk() {
-	if n := len(w.buffer); n > 0 {
-		w.chunks = append(w.chunks, mem.SliceBuffer(w.buffer))
-		w.buffer = w.buffer[n:]
-		w.left -= n
-	}
 }

@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
 
 	"raftsman.dev/node/server/admission"
@@ -240,61 +241,17 @@ func (s *watchServer) send(stream pb.Watch_WatchServer, w *watch.Stream, r *watc
 		maximum = s.limits.RequestBytes
 	}
 
-	// Each fragment is encoded by hand. It consists of head, which has the fields before the events, then the events,
-	// and then the fragment flag, which takes at most flagBytes.
 	head := appendHead(make([]byte, 0, headBytes), s.services.Header(), r)
 	events := r.Events
 	for {
-		count, bytes := nextFragment(events, r.Request, maximum)
-		fragment := events[:count]
-		events = events[count:]
+		f := nextFragment(events, r.Request, maximum)
+		events = events[len(f.events):]
 
-		size := len(head) + bytes + flagBytes
-		err := grpclimit.SendEncoded(stream, size, func(b []byte, _ *admission.Slot) ([]byte, error) {
-			b, err := appendEvents(append(b, head...), w, fragment, r.Request)
-			return appendMore(b, len(events) > 0), err
+		err := grpclimit.SendEncoded(stream, len(head)+f.memoryBytes(), func(*admission.Slot) (mem.BufferSlice, error) {
+			return f.encode(head, w, len(events) > 0)
 		})
 		if err != nil || len(events) == 0 {
 			return err
 		}
 	}
-}
-
-// nextFragment returns how many of the events fit in a response of maximum bytes, and an upper bound for their encoded
-// size. It always includes the first event.
-func nextFragment(events []*watch.Event, r *watch.Request, maximum int) (count, bytes int) {
-	for _, e := range events {
-		var size int
-		switch {
-		case !r.PrevKV:
-			size = eventBytes(&e.Event, nil)
-		// The previous version is not in memory, and only its size is known. appendEvents reads it from the store.
-		case e.DeferredBytes > 0:
-			size = eventBytes(&e.Event, nil) + e.DeferredBytes + versionOverhead
-		default:
-			size = eventBytes(&e.Event, e.Prev)
-		}
-
-		if count > 0 && headBytes+bytes+size >= maximum {
-			break
-		}
-		count++
-		bytes += size
-	}
-	return count, bytes
-}
-
-// appendEvents appends events to an encoded response. It reads any previous values that have not been loaded yet from
-// the store.
-func appendEvents(b []byte, w *watch.Stream, events []*watch.Event, r *watch.Request) (_ []byte, err error) {
-	for _, e := range events {
-		var prev *kv.KeyValue
-		if r.PrevKV {
-			if prev, err = w.Previous(e); err != nil {
-				return nil, err
-			}
-		}
-		b = appendEvent(b, &e.Event, prev)
-	}
-	return b, nil
 }

@@ -2,6 +2,7 @@ package etcdapi
 
 import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -13,8 +14,8 @@ import (
 
 // This file encodes WatchResponse messages by hand. One put may have thousands of watchers, and one revision may have
 // millions of events. The generated protobuf types would need five allocations per response, and about 250 bytes per
-// event. Instead, a response is written directly from the shared events into the send buffer, which costs little more
-// than copying the keys and values. Three functions write the parts of a response:
+// event. Instead, a response is written directly from the shared events, which costs little more than copying the keys
+// and the small values. A large value is not copied (see chunks.go). Three functions write the parts of a response:
 //
 //	header { cluster member revision term }  watch_id ...   events { kv {...} prev_kv {...} }  events ...  fragment
 //	appendHead                                              appendEvent                                    appendMore
@@ -84,13 +85,86 @@ func appendMore(b []byte, more bool) []byte {
 	return appendNumber(b, responseFragment, protowire.EncodeBool(more))
 }
 
-// appendEvent appends an event to a response. prev may be nil.
-func appendEvent(b []byte, e *kv.Event, prev *kv.KeyValue) []byte {
+// fragment is the part of a response's events that is sent in one message. Most responses have a single fragment.
+type fragment struct {
+	events []*watch.Event
+	prevKV bool
+	bytes  int // upper bound for the encoded size of the events
+	shared sharedValues
+}
+
+// nextFragment returns the first of the events that fit in a response of maximum bytes, and at least one event.
+func nextFragment(events []*watch.Event, r *watch.Request, maximum int) (f fragment) {
+	for i, e := range events {
+		var size, prevValueBytes int
+		switch {
+		case r.PrevKV && e.DeferredBytes > 0: // only the size is known, and encode reads the version from the store
+			size = eventBytes(&e.Event, nil) + e.DeferredBytes + versionOverhead
+			prevValueBytes = e.DeferredBytes - len(e.KV.Key)
+		case r.PrevKV && e.Prev != nil:
+			size = eventBytes(&e.Event, e.Prev)
+			prevValueBytes = len(e.Prev.Value)
+		default:
+			size = eventBytes(&e.Event, nil)
+		}
+		if i > 0 && headBytes+f.bytes+size >= maximum {
+			break
+		}
+
+		f.events = events[:i+1]
+		f.prevKV = r.PrevKV
+		f.bytes += size
+		// An event's value shares an allocation with its key, and so keeps the key alive too.
+		f.shared.add(len(e.KV.Value), len(e.KV.Key))
+		f.shared.add(prevValueBytes, len(e.KV.Key))
+	}
+	return f
+}
+
+// memoryBytes returns the memory that the result of encode keeps alive, apart from its head.
+func (f *fragment) memoryBytes() int { return f.bytes + flagBytes + f.shared.overhead }
+
+// encode returns a response that consists of head, which comes from appendHead, the events, and the flag for more
+// fragments. It reads any previous versions that have not been loaded yet from the stream's store.
+func (f *fragment) encode(head []byte, s *watch.Stream, more bool) (_ mem.BufferSlice, err error) {
+	w := newChunkWriter(len(head)+f.bytes+flagBytes, f.shared)
+	w.makeRoom(len(head))
+	w.buffer = append(w.buffer, head...)
+
+	for _, e := range f.events {
+		var prev *kv.KeyValue
+		if f.prevKV {
+			if prev, err = s.Previous(e); err != nil {
+				return nil, err
+			}
+		}
+
+		w.makeRoom(versionOverhead)
+		w.buffer = appendEventHead(w.buffer, &e.Event, prev)
+		w.addPair(eventKV, &e.KV)
+		if prev != nil {
+			w.addPair(eventPrevKV, prev)
+		}
+	}
+
+	w.makeRoom(flagBytes)
+	w.buffer = appendMore(w.buffer, more)
+	w.endChunk()
+	return w.chunks, nil
+}
+
+// appendEventHead appends the part of an event that precedes its versions.
+func appendEventHead(b []byte, e *kv.Event, prev *kv.KeyValue) []byte {
 	b = appendLength(b, responseEvents, eventLength(e, prev))
 	if e.Deletion() {
 		b = appendNumber(b, eventType, uint64(mvccpb.Event_DELETE))
 	}
-	b = appendVersion(b, eventKV, &e.KV)
+	return b
+}
+
+// appendEvent appends an event to a response, with copies of its values. prev may be nil.
+func appendEvent(b []byte, e *kv.Event, prev *kv.KeyValue) []byte {
+	b = appendVersion(appendEventHead(b, e, prev), eventKV, &e.KV)
 	if prev != nil {
 		b = appendVersion(b, eventPrevKV, prev)
 	}

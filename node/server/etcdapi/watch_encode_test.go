@@ -2,6 +2,7 @@ package etcdapi
 
 import (
 	"math/rand/v2"
+	"runtime"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -41,17 +42,17 @@ func TestWatchEncoding(t *testing.T) {
 		want := generatedResponse(h, r)
 		want.Fragment = flag()
 
-		// Encode the response as watchServer.send does. nextFragment predicts the size of the events.
+		// Encode the response as watchServer.send does.
 		head := appendHead(nil, h, r)
-		encoded, err := appendEvents(head, nil, r.Events, r.Request)
-		_, reserved := nextFragment(r.Events, r.Request, 1<<30)
+		f := nextFragment(r.Events, r.Request, 1<<30)
+		chunks, err := f.encode(head, nil, want.Fragment)
 		if err != nil {
-			t.Fatalf("response %d: appendEvents: %v", i, err)
+			t.Fatalf("response %d: encode: %v", i, err)
 		}
-		if got := len(encoded) - len(head); got != reserved {
-			t.Fatalf("response %d: the events take %d bytes, want the reserved %d", i, got, reserved)
+		encoded := chunks.Materialize()
+		if got := len(encoded) - len(head) - len(appendMore(nil, want.Fragment)); got != f.bytes {
+			t.Fatalf("response %d: the events take %d bytes, want the reserved %d", i, got, f.bytes)
 		}
-		encoded = appendMore(encoded, want.Fragment)
 
 		got := &pb.WatchResponse{}
 		if err := proto.Unmarshal(encoded, got); err != nil {
@@ -62,6 +63,35 @@ func TestWatchEncoding(t *testing.T) {
 		}
 		if len(encoded) != proto.Size(want) {
 			t.Fatalf("response %d: encoded size = %d, want %d", i, len(encoded), proto.Size(want))
+		}
+	}
+}
+
+// Large values and previous values are sent without a copy, and the charge covers what they keep alive.
+func TestWatchEncodingSharesLargeValues(t *testing.T) {
+	const count = 2000
+	for _, c := range []struct{ keyBytes, valueBytes, sharedBytes int }{
+		{10, sharedValueBytes - 1, 0},
+		{10, 10_000, 10 + 10_000},
+		{8 << 10, sharedValueBytes, 8<<10 + sharedValueBytes},
+	} {
+		var events []*watch.Event
+		for _, pair := range pageOf(c.keyBytes, c.valueBytes).Range.KVs[:count] {
+			events = append(events, &watch.Event{Event: kv.Event{KV: pair}, Prev: &pair})
+		}
+		f := nextFragment(events, &watch.Request{PrevKV: true}, 1<<30)
+
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		_, err := f.encode(nil, nil, false)
+		runtime.ReadMemStats(&after)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		held := int(after.TotalAlloc-before.TotalAlloc) + 2*count*c.sharedBytes
+		if charged := f.memoryBytes(); held > charged+charged/16 {
+			t.Errorf("%+v: the encoding holds %d bytes, want about the charged %d", c, held, charged)
 		}
 	}
 }

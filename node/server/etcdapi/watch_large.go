@@ -6,6 +6,7 @@ import (
 	"math"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/mem"
 
 	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/admission/grpclimit"
@@ -95,10 +96,10 @@ func (s *watchServer) sendFragments(stream pb.Watch_WatchServer, w *watch.Stream
 	const moreFollow, isLast = true, false
 	send := func(more bool) error {
 		size := len(head) + len(events) + flagBytes
-		return grpclimit.SendEncoded(stream, size, func(b []byte, _ *admission.Slot) ([]byte, error) {
-			b = append(b, head...)
+		return grpclimit.SendEncoded(stream, size, func(*admission.Slot) (mem.BufferSlice, error) {
+			b := append(make([]byte, 0, size), head...)
 			b = append(b, events...)
-			return appendMore(b, more), nil
+			return mem.BufferSlice{mem.SliceBuffer(appendMore(b, more))}, nil
 		})
 	}
 
@@ -142,13 +143,13 @@ func (s *watchServer) sendWhole(stream pb.Watch_WatchServer, w *watch.Stream, r 
 	}
 
 	head := appendHead(nil, s.services.Header(), r)
-	return grpclimit.SendEncoded(stream, len(head)+size, func(b []byte, short *admission.Slot) ([]byte, error) {
+	return grpclimit.SendEncoded(stream, len(head)+size, func(short *admission.Slot) (mem.BufferSlice, error) {
 		short.Release() // SendEncoded's slot is for short work, and reading the revision needs one for long work
-		b = append(b, head...)
+		b := append(make([]byte, 0, len(head)+size), head...)
 		err := readLarge(longSlotOf(stream.Context()), w, r, func(e *kv.Event, prev *kv.KeyValue) error {
 			b = appendEvent(b, e, prev)
 			return nil
 		})
-		return b, err
+		return mem.BufferSlice{mem.SliceBuffer(b)}, err
 	})
 }

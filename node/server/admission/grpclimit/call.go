@@ -185,26 +185,23 @@ func (c *call) respond(response proto.Message) (*outgoing, error) {
 	return out, nil
 }
 
-// SendEncoded sends a message of at most size bytes, which encode appends to an empty buffer. Because many clients may
-// need a large message at the same time, encode is called only once the memory has been reserved, and for a large
-// message also a processor slot. For a small message, the slot argument is nil.
+// SendEncoded sends the message that encode returns, whose chunks keep at most size bytes alive and are never modified.
+// Because many clients may need a large message at the same time, encode is called only once the memory has been
+// reserved, and for a large message also a processor slot. For a small message, the slot argument is nil.
 //
 // The error is admission.ErrSlowClient if no memory became available in time. It may also be an
 // *admission.TooLargeError, or come from encode, the stream or the stream's context.
-func SendEncoded(s grpc.ServerStream, size int, encode func([]byte, *admission.Slot) ([]byte, error)) error {
+func SendEncoded(s grpc.ServerStream, size int, encode func(*admission.Slot) (mem.BufferSlice, error)) error {
 	out, err := admitMessage(s.Context(), size)
 	if err != nil {
 		return err
 	}
 	defer out.slot.Release()
 
-	encoded, err := encode(make([]byte, 0, size), out.slot)
-	if err != nil {
+	if out.encoded, err = encode(out.slot); err != nil {
 		out.call.account.Release(out.reserved)
 		return err
 	}
-
-	out.encoded = mem.BufferSlice{mem.SliceBuffer(encoded)}
 	return s.SendMsg(out)
 }
 
