@@ -11,6 +11,7 @@ import (
 
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/server/admission"
+	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/server/intercept"
 	"raftsman.dev/node/store/kv"
 )
@@ -67,9 +68,8 @@ func (g *Gate) serve(ctx context.Context, method string, request any, handle fun
 		endCall = g.clusterCalls.context()
 	}
 
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(endCall, cancel)()
+	ctx, stop := grpclimit.CancelWith(ctx, endCall)
+	defer stop()
 
 	err := handle(ctx)
 	// If the gate has ended the call, report the fault. A client would take "canceled" for its own cancellation.

@@ -8,10 +8,10 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
 	"raftsman.dev/api/pki"
+	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/server/login"
 	"raftsman.dev/node/store/auth"
 )
@@ -81,9 +81,9 @@ func (a *Authorizer) certificateCaller(name string) auth.Caller {
 
 // TokenOf returns the request's auth token, if it has one.
 func TokenOf(ctx context.Context) (string, bool) {
-	tokens := metadata.ValueFromIncomingContext(ctx, rpctypes.TokenFieldNameGRPC)
+	tokens := grpclimit.Header(ctx, rpctypes.TokenFieldNameGRPC)
 	if len(tokens) == 0 {
-		tokens = metadata.ValueFromIncomingContext(ctx, rpctypes.TokenFieldNameSwagger)
+		tokens = grpclimit.Header(ctx, rpctypes.TokenFieldNameSwagger)
 	}
 	if len(tokens) == 0 {
 		return "", false

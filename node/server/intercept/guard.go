@@ -7,7 +7,6 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/metadata"
 
 	"raftsman.dev/node/metrics"
 	"raftsman.dev/node/server/admission/grpclimit"
@@ -85,7 +84,7 @@ func (g *Guard) missedLocked() int {
 
 // RequiresLeader reports whether the client requires a leader.
 func RequiresLeader(ctx context.Context) bool {
-	values := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey)
+	values := grpclimit.Header(ctx, rpctypes.MetadataRequireLeaderKey)
 	return len(values) > 0 && values[0] == rpctypes.MetadataHasLeader
 }
 
@@ -93,7 +92,7 @@ func RequiresLeader(ctx context.Context) bool {
 // client that requires a leader must be prepared for that with etcd too. etcd's Go client always reopens streams, and
 // is recognized by the API version that it sends with every call.
 func ResumesStreams(ctx context.Context) bool {
-	isGoClient := len(metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey)) > 0
+	isGoClient := len(grpclimit.Header(ctx, rpctypes.MetadataClientAPIVersionKey)) > 0
 	return isGoClient || RequiresLeader(ctx)
 }
 

@@ -10,9 +10,9 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc/metadata"
 
 	"raftsman.dev/node/metrics"
+	"raftsman.dev/node/server/admission/grpclimit"
 )
 
 // requestTypes lists the methods whose duration etcd reports, with etcd's value for the label "type".
@@ -167,7 +167,7 @@ func (c *clientVersions) count(ctx context.Context) {
 }
 
 func clientMinorVersion(ctx context.Context) (minor uint64, known bool) {
-	values := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey)
+	values := grpclimit.Header(ctx, rpctypes.MetadataClientAPIVersionKey)
 	if len(values) == 0 {
 		return 0, false
 	}

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
 	"raftsman.dev/node/server/admission"
@@ -39,8 +40,9 @@ type call struct {
 	account  *admission.Account
 	stream   *stream             // nil if the call came through the HTTP server
 	httpCall *admission.HTTPCall // nil unless the call came through the HTTP server
-	maxBytes int                 // maximum request size
-	txnOps   int                 // see Config.MaxTxnOps
+	unary    bool
+	maxBytes int // maximum request size
+	txnOps   int // see Config.MaxTxnOps
 
 	response     admission.ResponseMemory
 	encoder      Encoder // see RespondWith
@@ -104,6 +106,32 @@ func RespondWith(ctx context.Context, e Encoder) { callOf(ctx).encoder = e }
 
 // RequestBytes returns the encoded request size of the unary RPC of ctx.
 func RequestBytes(ctx context.Context) int { return callOf(ctx).requestBytes }
+
+// Header is like metadata.ValueFromIncomingContext, which is slow for a missing key because it then compares all keys
+// without regard to case. HTTP/2 allows only lower case, so key must be in lower case. The result must not be modified.
+func Header(ctx context.Context, key string) []string {
+	if c := callOf(ctx); c != nil && c.stream != nil {
+		return c.stream.header[key]
+	}
+	return metadata.ValueFromIncomingContext(ctx, key)
+}
+
+// CancelWith returns a context for the handler of the RPC of ctx that is also canceled when other is. The RPC still
+// ends with the handler's result. The caller must call stop when the handler has returned.
+func CancelWith(ctx, other context.Context) (_ context.Context, stop func() bool) {
+	// A unary call has already received its request, so it can do without a context of its own. A streaming RPC cannot,
+	// because gRPC would fail its next Recv and send that error to the client.
+	if c := callOf(ctx); c != nil && c.stream != nil && c.unary {
+		return ctx, context.AfterFunc(other, c.stream.cancel)
+	}
+
+	ctx, cancel := context.WithCancel(ctx)
+	unlink := context.AfterFunc(other, cancel)
+	return ctx, func() bool {
+		defer cancel()
+		return unlink()
+	}
+}
 
 // EndStream ends the stream of ctx, even while a Send is blocked on the client, and logs the limit that made this
 // necessary. It closes the whole connection instead if the stream came through the HTTP server, or if an earlier

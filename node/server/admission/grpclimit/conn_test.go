@@ -60,10 +60,14 @@ type server struct {
 	controller *admission.Controller
 	listener   *bufconn.Listener
 	puts       atomic.Int64
+	onPut      func(context.Context) error // may be nil
 }
 
-func (s *server) Put(context.Context, *pb.PutRequest) (*pb.PutResponse, error) {
+func (s *server) Put(ctx context.Context, _ *pb.PutRequest) (*pb.PutResponse, error) {
 	s.puts.Add(1)
+	if s.onPut != nil {
+		return &pb.PutResponse{}, s.onPut(ctx)
+	}
 	return &pb.PutResponse{}, nil
 }
 
@@ -425,7 +429,7 @@ func TestDisconnectCancelsStreams(t *testing.T) {
 	c := newConn(pipe, account, 0)
 	defer c.Close()
 
-	stream, err := c.open(t.Context(), requestOverhead, false)
+	stream, err := c.open(t.Context(), nil, requestOverhead, false)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -53,31 +53,43 @@ func (c *call) receive(read func(any) error, m proto.Message) error {
 	c.arrivedBytes = prefixBytes + in.data.Len()
 	c.response.RequestBytes = int64(requestOverhead + in.data.Len())
 
-	// Decoding a large message also needs a slot, which is a permit to use a CPU. slot.Step waits for that permit.
-	slot := c.account.MessageSlot(c)
-	defer slot.Release()
+	d := decoding{call: c}
+	defer func() { d.slot.Release() }()
 	if in.data.Len() > admission.LargeMessageBytes {
-		if err := slot.Step(); err != nil {
+		if err := d.awaitProcessor(); err != nil {
 			return err
 		}
 	}
 
 	encoded := in.data.MaterializeToBuffer(mem.NopBufferPool{}).ReadOnlyData()
 	in.data = nil
-	return c.decode(slot, encoded, m)
+	return c.decode(encoded, m, d.grow)
 }
 
-// decode decompresses encoded if necessary, and unmarshals it into m.
-func (c *call) decode(slot *admission.Slot, encoded []byte, m proto.Message) (err error) {
-	// grow reserves more memory. That may block, so it gives up the CPU permit meanwhile.
-	grow := func(bytes int64) error {
-		slot.Release()
-		if err := c.reserveDecoded(bytes); err != nil {
-			return err
-		}
-		return slot.Step()
-	}
+// decoding holds the slot, which is a permit to use a CPU, that a large request needs while it is decoded.
+type decoding struct {
+	call *call
+	slot *admission.Slot // nil until the request has turned out to be large
+}
 
+func (d *decoding) awaitProcessor() error {
+	if d.slot == nil {
+		d.slot = d.call.account.MessageSlot(d.call)
+	}
+	return d.slot.Step()
+}
+
+// grow reserves more memory. That may block, so it gives up the CPU permit meanwhile.
+func (d *decoding) grow(bytes int64) error {
+	d.slot.Release()
+	if err := d.call.reserveDecoded(bytes); err != nil {
+		return err
+	}
+	return d.awaitProcessor()
+}
+
+// decode decompresses encoded if necessary, and unmarshals it into m. It calls grow before it needs more memory.
+func (c *call) decode(encoded []byte, m proto.Message, grow func(bytes int64) error) (err error) {
 	if isCompressed(encoded) {
 		if encoded, err = c.decompress(encoded, grow); err != nil {
 			return err

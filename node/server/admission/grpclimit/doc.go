@@ -18,6 +18,8 @@
 //     can reject the request. TestDecodedSizeIsCharged, TestConcurrentLargeRequests.
 //   - A unary method can be served as a client stream, whose handler does not wait for the client's half-close.
 //     TestUnaryCallNeedsNoHalfClose.
+//   - gRPC sends the result of a unary call even if the context from the tap handle is canceled.
+//     TestCanceledCallSendsItsResult.
 //   - The server replaces gRPC's buffer pool, which would keep the frames of finished requests, uncharged, for two
 //     garbage collections. TestFramesAreNotPooled.
 //   - The deprecated decompressor API lets gzip requests stay compressed until they have memory and a processor. The

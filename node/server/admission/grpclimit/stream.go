@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/binary"
 	"time"
+
+	"google.golang.org/grpc/metadata"
 )
 
 const (
@@ -42,6 +44,7 @@ type stream struct {
 	cancel context.CancelFunc
 	conn   *conn
 	id     uint32
+	header metadata.MD
 	begun  chan struct{} // closed once the size of a unary request is known; nil if no DATA frame is expected
 
 	// These fields are guarded by conn.mu.
@@ -80,7 +83,7 @@ func (s *stream) Value(key any) any {
 }
 
 // open creates and charges the stream whose HEADERS frame was read last.
-func (c *conn) open(ctx context.Context, overhead int64, unary bool) (*stream, error) {
+func (c *conn) open(ctx context.Context, header metadata.MD, overhead int64, unary bool) (*stream, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -88,7 +91,7 @@ func (c *conn) open(ctx context.Context, overhead int64, unary bool) (*stream, e
 		return nil, err
 	}
 
-	s := &stream{conn: c, id: c.opening.stream, overhead: overhead, prepaid: includedBytes}
+	s := &stream{conn: c, id: c.opening.stream, header: header, overhead: overhead, prepaid: includedBytes}
 	s.Context, s.cancel = context.WithCancel(ctx) // gRPC cancels ctx when the stream ends
 	if unary && c.opening.flags&flagEndStream == 0 {
 		s.begun = make(chan struct{})

@@ -53,6 +53,7 @@ func (s *Server) serveUnary(server any, in grpc.ServerStream, handle grpc.Method
 // because it runs only after the request has been decoded.
 func (s *Server) handleUnary(server any, in grpc.ServerStream, handle grpc.MethodHandler) (*outgoing, error) {
 	c := s.newCall(in.Context())
+	c.unary = true
 	defer c.end()
 	defer c.response.Release()
 
@@ -64,11 +65,10 @@ func (s *Server) handleUnary(server any, in grpc.ServerStream, handle grpc.Metho
 		defer c.stream.noteComplete()
 		return in.RecvMsg(request)
 	}
-	receive := func(request any) error {
-		// Not before the request has arrived, or a client could hold a large stack by never completing its request.
-		defer growStack()
-		return s.cfg.Status(c.receive(read, request.(proto.Message)))
-	}
+	receive := func(request any) error { return s.cfg.Status(c.receive(read, request.(proto.Message))) }
+
+	// Receiving and decoding already outgrow a new stack. The charge for the call covers the larger stack.
+	growStack(false)
 	response, err := handle(server, c, receive, s.intercept)
 	if err != nil {
 		return nil, err
@@ -84,10 +84,14 @@ func (s *Server) handleUnary(server any, in grpc.ServerStream, handle grpc.Metho
 // walks all frames, so growing deep inside a handler takes a fifth of the CPU time of a get. Here there are still few
 // frames. gRPC's stream workers keep their stacks between calls, but long-lived streams can occupy all of the workers.
 //
+// use is always false. The runtime makes room for the frame anyway, but the frame does not have to be cleared.
+//
 //go:noinline
-func growStack() {
-	var frame [8 << 10]byte
-	runtime.KeepAlive(&frame)
+func growStack(use bool) {
+	if use {
+		var frame [8 << 10]byte
+		runtime.KeepAlive(&frame)
+	}
 }
 
 // chain combines interceptors into one, with the first as the outermost. It returns nil if there are none.

@@ -107,7 +107,7 @@ func TestGrowStack(t *testing.T) {
 		before := stackBytes()
 		for range goroutines {
 			go func() {
-				growStack()
+				growStack(false)
 				<-t.Context().Done()
 			}()
 		}
