@@ -28,6 +28,7 @@ import (
 	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/server/etcdapi"
+	"raftsman.dev/node/server/etcdapi/forwarding"
 	"raftsman.dev/node/server/gate"
 	"raftsman.dev/node/server/gateway"
 	"raftsman.dev/node/server/intercept"
@@ -261,7 +262,7 @@ func (p *Port) createGRPCServers() {
 	})
 	p.members = grpclimit.NewServer(limits, append(options, pings)...)
 
-	servers := etcdapi.Servers{Clients: p.template, Members: p.members}
+	servers := forwarding.Servers{Clients: p.template, Members: p.members}
 	p.closeLeader = etcdapi.Register(servers, services, cfg.Limits)
 	healthpb.RegisterHealthServer(p.template, cfg.Backend.Readiness.GRPC())
 	p.gateway = p.template.newServer()

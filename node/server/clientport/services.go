@@ -15,6 +15,7 @@ import (
 	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/server/certs"
 	"raftsman.dev/node/server/etcdapi"
+	"raftsman.dev/node/server/etcdapi/wire"
 	"raftsman.dev/node/server/etcderr"
 	"raftsman.dev/node/server/health"
 	"raftsman.dev/node/server/intercept"
@@ -178,9 +179,9 @@ func (b Backend) HashKeys(ctx context.Context, at kv.Revision, budget kv.Budget)
 }
 
 // Header implements etcdapi.Member.
-func (b Backend) Header() etcdapi.Header {
+func (b Backend) Header() wire.Header {
 	status := b.Runner.Status()
-	return etcdapi.Header{
+	return wire.Header{
 		ClusterID: uint64(b.Membership.Local.Cluster()),
 		MemberID:  uint64(status.Self),
 		Term:      uint64(status.Term),

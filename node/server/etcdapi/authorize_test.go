@@ -8,6 +8,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"raftsman.dev/node/server/etcdapi/wire"
 	"raftsman.dev/node/server/intercept"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/command"
@@ -27,7 +28,7 @@ type laggingMember struct {
 }
 
 func (m *laggingMember) services() *Services                          { return &Services{Member: m, KV: m, Auth: m} }
-func (m *laggingMember) Header() Header                               { return Header{} }
+func (m *laggingMember) Header() wire.Header                          { return wire.Header{} }
 func (m *laggingMember) Serving() error                               { return nil }
 func (m *laggingMember) AuthState() *auth.State                       { return m.state }
 func (m *laggingMember) CatchUp(context.Context) error                { m.state = m.committed; return nil }

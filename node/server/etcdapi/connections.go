@@ -16,6 +16,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/server/etcdapi/forwarding"
 	"raftsman.dev/node/server/intercept"
 )
 
@@ -88,11 +89,11 @@ func (s connectionsServer) collect(ctx context.Context) admin.Connections {
 
 // ask requests another member's own connections.
 func (s connectionsServer) ask(ctx context.Context, id raft.MemberID) (list admin.Connections, err error) {
-	conn, err := dialMember(s.services, id)
+	conn, err := forwarding.DialMember(s.services, id)
 	if err != nil {
 		return list, err
 	}
-	defer discard(conn)
+	defer forwarding.Discard(conn)
 
 	ctx, cancel := context.WithTimeout(intercept.WithForwardedCaller(ctx), listTimeout)
 	defer cancel()

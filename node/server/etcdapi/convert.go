@@ -1,10 +1,7 @@
 package etcdapi
 
 import (
-	"slices"
-
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"raftsman.dev/node/store/command"
@@ -12,7 +9,7 @@ import (
 )
 
 // The from functions in this file validate etcd requests and convert them to the store's types. They return the same
-// errors as etcd. The to functions convert the store's results to etcd responses.
+// errors as etcd. Package wire converts the store's results to etcd responses.
 
 func fromRange(r *pb.RangeRequest) (*command.RangeRequest, error) {
 	_, orderExists := pb.RangeRequest_SortOrder_name[int32(r.GetSortOrder())]
@@ -175,93 +172,4 @@ func fromCompare(c *pb.Compare) (q command.Compare, ok bool) {
 	}
 
 	return q, true
-}
-
-func toKeyValue(x *kv.KeyValue) *mvccpb.KeyValue {
-	if x == nil {
-		return nil
-	}
-	return &mvccpb.KeyValue{
-		Key:            x.Key,
-		Value:          x.Value,
-		CreateRevision: int64(x.CreateRevision),
-		ModRevision:    int64(x.ModRevision),
-		Version:        x.Version,
-		Lease:          x.Lease,
-	}
-}
-
-func toEvent(e *kv.Event) *mvccpb.Event {
-	out := &mvccpb.Event{Kv: toKeyValue(&e.KV)}
-	if e.Deletion() {
-		out.Type = mvccpb.Event_DELETE
-	}
-	return out
-}
-
-// The next functions omit the key-value pairs, which kv_encode.go adds when it encodes a response.
-
-func toRange(r *kv.RangeResult, h *pb.ResponseHeader) *pb.RangeResponse {
-	return &pb.RangeResponse{Header: h, More: r.More, Count: r.Count}
-}
-
-func toDelete(r *kv.DeleteResult, h *pb.ResponseHeader) *pb.DeleteRangeResponse {
-	return &pb.DeleteRangeResponse{Header: h, Deleted: r.Deleted}
-}
-
-func toTxn(r *kv.Result, h *pb.ResponseHeader) *pb.TxnResponse {
-	t := txnConverter{now: r.Revision, end: r.Revision}
-	// A transaction that writes creates exactly one revision, so the store was at the previous revision before it.
-	if slices.ContainsFunc(r.Responses, wrote) {
-		t.now--
-	}
-	return t.txn(r, h)
-}
-
-// wrote reports whether an operation, or any operation nested in it, changed the store.
-func wrote(r kv.OpResult) bool {
-	switch {
-	case r.Put != nil:
-		return true
-	case r.Delete != nil:
-		return r.Delete.Deleted > 0
-	case r.Txn != nil:
-		return slices.ContainsFunc(r.Txn.Responses, wrote)
-	}
-	return false
-}
-
-// txnConverter converts the results of a transaction's operations, in order. As in etcd, each operation's header
-// contains only the store's revision after that operation, and a nested transaction's header is empty.
-type txnConverter struct {
-	now, end kv.Revision // the revision after the operations converted so far, and after the whole transaction
-}
-
-func (t *txnConverter) header() *pb.ResponseHeader { return &pb.ResponseHeader{Revision: int64(t.now)} }
-
-func (t *txnConverter) txn(r *kv.Result, h *pb.ResponseHeader) *pb.TxnResponse {
-	out := &pb.TxnResponse{Header: h, Succeeded: r.Succeeded}
-	for i := range r.Responses {
-		out.Responses = append(out.Responses, t.op(&r.Responses[i]))
-	}
-	return out
-}
-
-func (t *txnConverter) op(r *kv.OpResult) *pb.ResponseOp {
-	if r.Txn == nil && wrote(*r) {
-		t.now = t.end
-	}
-	switch {
-	case r.Range != nil:
-		h := &pb.ResponseHeader{Revision: int64(r.Range.Revision)}
-		return &pb.ResponseOp{Response: &pb.ResponseOp_ResponseRange{ResponseRange: toRange(r.Range, h)}}
-	case r.Put != nil:
-		put := &pb.PutResponse{Header: t.header()}
-		return &pb.ResponseOp{Response: &pb.ResponseOp_ResponsePut{ResponsePut: put}}
-	case r.Delete != nil:
-		return &pb.ResponseOp{
-			Response: &pb.ResponseOp_ResponseDeleteRange{ResponseDeleteRange: toDelete(r.Delete, t.header())},
-		}
-	}
-	return &pb.ResponseOp{Response: &pb.ResponseOp_ResponseTxn{ResponseTxn: t.txn(r.Txn, &pb.ResponseHeader{})}}
 }

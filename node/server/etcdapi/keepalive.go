@@ -13,6 +13,7 @@ import (
 
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/server/admission"
+	"raftsman.dev/node/server/etcdapi/forwarding"
 	"raftsman.dev/node/server/intercept"
 	"raftsman.dev/node/store/auth"
 )
@@ -22,7 +23,7 @@ import (
 // batched into the next round; see keepalive_queue.go. With 60 ms of latency between the members, a stream on a
 // follower can then renew thousands of leases per round instead of one.
 //
-// A follower forwards each batch to the leader; see keepalive_forward.go. If this member loses contact with the leader,
+// A follower forwards each batch to the leader; see forwarding.Forwarder. If this member loses contact with the leader,
 // it ends the stream early enough for the client to renew its leases through another member; see renewInTime.
 //
 // The member's gate (package gate) tracks such faults, and eventually rejects new streams so that clients fail over. It
@@ -36,8 +37,8 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 	}
 
 	ctx := stream.Context()
-	toLeader := &renewalForwarder{streams: &s.leader.renewals}
-	defer toLeader.close()
+	toLeader := s.leader.NewForwarder()
+	defer toLeader.Close()
 
 	queue := newRenewalQueue(&s.readAhead)
 	defer queue.close()
@@ -91,7 +92,7 @@ func receiveKeepAlives(stream pb.Lease_LeaseKeepAliveServer, queue *renewalQueue
 // revision 8.
 func (s *leaseServer) keepAlive(
 	stream pb.Lease_LeaseKeepAliveServer,
-	toLeader *renewalForwarder,
+	toLeader *forwarding.Forwarder,
 	ids []int64,
 	earlier *failedRenewal,
 ) error {
@@ -149,7 +150,7 @@ func (f *failedRenewal) exceeds(fault context.Context, wait time.Duration) bool 
 // the stream was opened, if there was one.
 func (s *leaseServer) renewInTime(
 	ctx context.Context,
-	toLeader *renewalForwarder,
+	toLeader *forwarding.Forwarder,
 	ids []int64,
 	earlier *failedRenewal,
 ) ([]int64, error) {
@@ -157,7 +158,7 @@ func (s *leaseServer) renewInTime(
 		return s.renewOrForward(ctx, toLeader, ids)
 	}
 
-	s.leader.connectToSuccessors()
+	s.leader.ConnectToSuccessors()
 
 	// If the renewal is still running after minRenewalTime, awaitFailover starts on the timer's goroutine. When it
 	// decides that the client should fail over, its error cancels the renewal and becomes the result.
@@ -254,7 +255,11 @@ func (s *leaseServer) stopping(ctx context.Context) <-chan struct{} {
 
 // renewOrForward renews leases on this member if it is the leader, and otherwise on the leader. A failed attempt may
 // have renewed a prefix of the leases, in which case the next attempt continues with the rest.
-func (s *leaseServer) renewOrForward(ctx context.Context, toLeader *renewalForwarder, ids []int64) ([]int64, error) {
+func (s *leaseServer) renewOrForward(
+	ctx context.Context,
+	toLeader *forwarding.Forwarder,
+	ids []int64,
+) ([]int64, error) {
 	var ttls []int64
 	collect := func(more []int64, err error) ([]int64, error) {
 		ttls = append(ttls, more...)
@@ -263,9 +268,9 @@ func (s *leaseServer) renewOrForward(ctx context.Context, toLeader *renewalForwa
 
 	local := func() ([]int64, error) { return collect(s.renew(ctx, ids[len(ttls):])) }
 	remote := func(ctx context.Context, conn *grpc.ClientConn) ([]int64, error) {
-		return collect(toLeader.renew(ctx, conn, ids[len(ttls):]))
+		return collect(toLeader.Renew(ctx, conn, ids[len(ttls):]))
 	}
-	return serveOrForward(ctx, s.leader, repeatable, local, remote)
+	return forwarding.ServeOrForward(ctx, s.leader, forwarding.Repeatable, local, remote)
 }
 
 // renew renews leases on this member. It stops at the first lease that the caller is not permitted to renew.

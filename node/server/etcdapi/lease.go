@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"raftsman.dev/node/server/admission/grpclimit"
+	"raftsman.dev/node/server/etcdapi/forwarding"
 	"raftsman.dev/node/server/intercept"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/command"
@@ -28,7 +29,7 @@ type leaseServer struct {
 	pb.UnimplementedLeaseServer
 	services Services
 	limits   Limits
-	leader   *leaderConn
+	leader   *forwarding.Leader
 	// readAhead counts the keep-alive requests, across all streams, that are waiting for their next batch.
 	readAhead atomic.Int64
 	failed    atomic.Pointer[failedRenewal]
@@ -172,10 +173,10 @@ func (s *leaseServer) LeaseTimeToLive(
 	// a leader's response of unknown size.
 	withoutKeys := &pb.LeaseTimeToLiveRequest{ID: r.GetID()}
 	local := func() (*pb.LeaseTimeToLiveResponse, error) { return s.timeToLive(ctx, withoutKeys) }
-	remote := remoteCall(withoutKeys, pb.NewLeaseClient, pb.LeaseClient.LeaseTimeToLive)
-	// serveOrForward calls local on the leader, and remote on a follower. The request only reads, so it may be
+	remote := forwarding.RemoteCall(withoutKeys, pb.NewLeaseClient, pb.LeaseClient.LeaseTimeToLive)
+	// ServeOrForward calls local on the leader, and remote on a follower. The request only reads, so it may be
 	// repeated.
-	out, err := serveOrForward(ctx, s.leader, repeatable, local, remote)
+	out, err := forwarding.ServeOrForward(ctx, s.leader, forwarding.Repeatable, local, remote)
 	// A granted TTL of 0 means that the lease does not exist.
 	if err != nil || !r.GetKeys() || out.GetGrantedTTL() == 0 {
 		return out, err

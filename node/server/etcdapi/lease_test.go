@@ -6,6 +6,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"raftsman.dev/node/server/etcdapi/wire"
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 )
@@ -18,9 +19,9 @@ type fakeLeases struct {
 	collisions int // the first this many calls fail as if their ID were taken
 }
 
-func (g *fakeLeases) Serving() error { return nil }
-func (g *fakeLeases) MinTTL() int64  { return 2 }
-func (g *fakeLeases) Header() Header { return Header{} }
+func (g *fakeLeases) Serving() error      { return nil }
+func (g *fakeLeases) MinTTL() int64       { return 2 }
+func (g *fakeLeases) Header() wire.Header { return wire.Header{} }
 
 func (g *fakeLeases) Propose(_ context.Context, c command.Command) (kv.Result, error) {
 	l := c.Grant

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"raftsman.dev/node/server/admission/grpclimit"
+	"raftsman.dev/node/server/etcdapi/wire"
 	"raftsman.dev/node/server/intercept"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/command"
@@ -37,13 +38,13 @@ func (s queueStore) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse,
 		return nil, err
 	}
 
-	out := toTxn(&res, s.Header(res.Revision))
+	out := wire.ToTxn(&res, s.Header(res.Revision))
 	result := kv.OpResult{Txn: &res}
-	if !hasPairs(result) {
+	if !wire.HasPairs(result) {
 		return out, nil
 	}
 
-	encoded, err := newResponse(out, result).Encode()
+	encoded, err := wire.NewResponse(out, result).Encode()
 	if err != nil {
 		return nil, err
 	}
@@ -77,7 +78,7 @@ func (s queueStore) Grant(ctx context.Context, ttl int64, keyOf func(lease int64
 // ReadKey calls f with the given key, which must exist in the view. The value's memory is charged until f returns.
 func (s queueStore) ReadKey(ctx context.Context, v *kv.View, key []byte, f func(*mvccpb.KeyValue) error) error {
 	return streamWithinBudget(ctx, v, &command.RangeRequest{Key: key}, smallValueBytes, func(c kv.Chunk) error {
-		return f(toKeyValue(&c.KVs[0]))
+		return f(wire.ToKeyValue(&c.KVs[0]))
 	})
 }
 
@@ -109,7 +110,7 @@ func (s queueStore) Follow(ctx context.Context, requests []watch.Request, f func
 		}
 
 		for _, e := range r.Events {
-			if more, err := f(toEvent(&e.Event)); !more || err != nil {
+			if more, err := f(wire.ToEvent(&e.Event)); !more || err != nil {
 				return err
 			}
 		}

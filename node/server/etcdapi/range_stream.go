@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"raftsman.dev/node/server/admission/grpclimit"
+	"raftsman.dev/node/server/etcdapi/wire"
 	"raftsman.dev/node/server/intercept"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/command"
@@ -55,7 +56,7 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, out pb.KV_RangeStreamServer) 
 			part.Count = c.Count
 			part.More = c.More
 		}
-		return grpclimit.Send(out, newStreamResponse(part, c.KVs))
+		return grpclimit.Send(out, wire.NewStreamResponse(part, c.KVs))
 	})
 }
 

@@ -14,6 +14,8 @@ import (
 
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/server/etcdapi/concurrency"
+	"raftsman.dev/node/server/etcdapi/forwarding"
+	"raftsman.dev/node/server/etcdapi/wire"
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/limit"
@@ -62,7 +64,7 @@ func (l Limits) MaxMessageBytes() int { return l.RequestBytes + frameOverhead }
 // Unimplemented. The returned function closes the connections to the leader, and must be called after the server has
 // stopped.
 func Register(s grpc.ServiceRegistrar, services Services, limits Limits) func() {
-	leader := &leaderConn{member: services}
+	leader := forwarding.NewLeader(services)
 	keys := &kvServer{services: services, limits: limits}
 
 	pb.RegisterKVServer(s, keys)
@@ -73,7 +75,7 @@ func Register(s grpc.ServiceRegistrar, services Services, limits Limits) func() 
 	pb.RegisterAuthServer(s, &authServer{services: services})
 	concurrency.Register(s, queueStore{kvServer: keys, Users: services.Auth})
 	registerOwnMethods(s, services)
-	return leader.close
+	return leader.Close
 }
 
 // kvServer implements etcd's KV service.
@@ -102,8 +104,8 @@ func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResp
 		return nil, err
 	}
 
-	out := toRange(res.Responses[0].Range, header(s.services, res.Revision))
-	respondWithPairs(ctx, out, res.Responses[0])
+	out := wire.ToRange(res.Responses[0].Range, header(s.services, res.Revision))
+	wire.RespondWithPairs(ctx, out, res.Responses[0])
 	return out, nil
 }
 
@@ -121,7 +123,7 @@ func (s *kvServer) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse, 
 	// The revision comes from the result. The store's current revision may already belong to a later write, and a
 	// client that watches from the next revision would miss that write.
 	out := &pb.PutResponse{Header: header(s.services, res.Revision)}
-	respondWithPairs(ctx, out, res.Responses[0])
+	wire.RespondWithPairs(ctx, out, res.Responses[0])
 	return out, nil
 }
 
@@ -136,8 +138,8 @@ func (s *kvServer) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (*
 		return nil, err
 	}
 
-	out := toDelete(res.Responses[0].Delete, header(s.services, res.Revision))
-	respondWithPairs(ctx, out, res.Responses[0])
+	out := wire.ToDelete(res.Responses[0].Delete, header(s.services, res.Revision))
+	wire.RespondWithPairs(ctx, out, res.Responses[0])
 	return out, nil
 }
 
@@ -148,8 +150,8 @@ func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, 
 		return nil, err
 	}
 
-	out := toTxn(&res, header(s.services, res.Revision))
-	respondWithPairs(ctx, out, kv.OpResult{Txn: &res})
+	out := wire.ToTxn(&res, header(s.services, res.Revision))
+	wire.RespondWithPairs(ctx, out, kv.OpResult{Txn: &res})
 	return out, nil
 }
 

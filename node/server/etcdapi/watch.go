@@ -15,6 +15,7 @@ import (
 
 	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/admission/grpclimit"
+	"raftsman.dev/node/server/etcdapi/wire"
 	"raftsman.dev/node/server/intercept"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
@@ -241,14 +242,14 @@ func (s *watchServer) send(stream pb.Watch_WatchServer, w *watch.Stream, r *watc
 		maximum = s.limits.RequestBytes
 	}
 
-	head := appendHead(make([]byte, 0, headBytes), s.services.Header(), r)
+	head := wire.AppendHead(make([]byte, 0, wire.HeadBytes), s.services.Header(), r)
 	events := r.Events
 	for {
-		f := nextFragment(events, r.Request, maximum)
-		events = events[len(f.events):]
+		f := wire.NextFragment(events, r.Request, maximum)
+		events = events[f.Len():]
 
-		err := grpclimit.SendEncoded(stream, len(head)+f.memoryBytes(), func(*admission.Slot) (mem.BufferSlice, error) {
-			return f.encode(head, w, len(events) > 0)
+		err := grpclimit.SendEncoded(stream, len(head)+f.MemoryBytes(), func(*admission.Slot) (mem.BufferSlice, error) {
+			return f.Encode(head, w, len(events) > 0)
 		})
 		if err != nil || len(events) == 0 {
 			return err

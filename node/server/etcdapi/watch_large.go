@@ -10,6 +10,7 @@ import (
 
 	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/admission/grpclimit"
+	"raftsman.dev/node/server/etcdapi/wire"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/watch"
 )
@@ -91,21 +92,21 @@ func (s *watchServer) sendFragments(stream pb.Watch_WatchServer, w *watch.Stream
 	defer s.services.limitView(stream.Context())()
 
 	// head holds the encoded fields of a response that precede its events.
-	head := appendHead(nil, s.services.Header(), r)
+	head := wire.AppendHead(nil, s.services.Header(), r)
 	var events []byte
 	const moreFollow, isLast = true, false
 	send := func(more bool) error {
-		size := len(head) + len(events) + flagBytes
+		size := len(head) + len(events) + wire.FlagBytes
 		return grpclimit.SendEncoded(stream, size, func(*admission.Slot) (mem.BufferSlice, error) {
 			b := append(make([]byte, 0, size), head...)
 			b = append(b, events...)
-			return mem.BufferSlice{mem.SliceBuffer(appendMore(b, more))}, nil
+			return mem.BufferSlice{mem.SliceBuffer(wire.AppendMore(b, more))}, nil
 		})
 	}
 
 	slot := longSlotOf(stream.Context())
 	err = readLarge(slot, w, r, func(e *kv.Event, prev *kv.KeyValue) error {
-		full := len(events) > 0 && len(events)+eventBytes(e, prev) > min(largeFragmentBytes, s.limits.RequestBytes)
+		full := len(events) > 0 && len(events)+wire.EventBytes(e, prev) > min(largeFragmentBytes, s.limits.RequestBytes)
 		if full {
 			slot.Release() // send may block on the client; readLarge acquires the slot again after this event
 			if err := send(moreFollow); err != nil {
@@ -114,7 +115,7 @@ func (s *watchServer) sendFragments(stream pb.Watch_WatchServer, w *watch.Stream
 			events = events[:0]
 		}
 
-		events = appendEvent(events, e, prev)
+		events = wire.AppendEvent(events, e, prev)
 		return nil
 	})
 	if err != nil {
@@ -134,7 +135,7 @@ func (s *watchServer) sendWhole(stream pb.Watch_WatchServer, w *watch.Stream, r 
 
 	size := 0
 	err = readLarge(longSlotOf(stream.Context()), w, r, func(e *kv.Event, prev *kv.KeyValue) error {
-		size += eventBytes(e, prev)
+		size += wire.EventBytes(e, prev)
 		return nil
 	})
 	release() // SendEncoded reserves the memory for the whole message
@@ -142,12 +143,12 @@ func (s *watchServer) sendWhole(stream pb.Watch_WatchServer, w *watch.Stream, r 
 		return err
 	}
 
-	head := appendHead(nil, s.services.Header(), r)
+	head := wire.AppendHead(nil, s.services.Header(), r)
 	return grpclimit.SendEncoded(stream, len(head)+size, func(short *admission.Slot) (mem.BufferSlice, error) {
 		short.Release() // SendEncoded's slot is for short work, and reading the revision needs one for long work
 		b := append(make([]byte, 0, len(head)+size), head...)
 		err := readLarge(longSlotOf(stream.Context()), w, r, func(e *kv.Event, prev *kv.KeyValue) error {
-			b = appendEvent(b, e, prev)
+			b = wire.AppendEvent(b, e, prev)
 			return nil
 		})
 		return mem.BufferSlice{mem.SliceBuffer(b)}, err

@@ -1,4 +1,4 @@
-package etcdapi
+package wire
 
 import (
 	"context"
@@ -31,8 +31,8 @@ const (
 	opTxn    = 4
 )
 
-// kvResponse is a response with its pairs. It implements grpclimit.Encoder.
-type kvResponse struct {
+// Response is a response with its pairs. It implements grpclimit.Encoder.
+type Response struct {
 	parts  []responsePart
 	size   int // encoded size of the parts
 	shared sharedValues
@@ -53,14 +53,15 @@ type responsePart struct {
 	pairField protowire.Number
 }
 
-// respondWithPairs makes the unary RPC of ctx respond with m and the pairs of result, from which m was converted.
-func respondWithPairs(ctx context.Context, m proto.Message, result kv.OpResult) {
-	if hasPairs(result) {
-		grpclimit.RespondWith(ctx, newResponse(m, result))
+// RespondWithPairs makes the unary RPC of ctx respond with m and the pairs of result, from which m was converted.
+func RespondWithPairs(ctx context.Context, m proto.Message, result kv.OpResult) {
+	if HasPairs(result) {
+		grpclimit.RespondWith(ctx, NewResponse(m, result))
 	}
 }
 
-func hasPairs(r kv.OpResult) bool {
+// HasPairs reports whether a result contains any key-value pairs.
+func HasPairs(r kv.OpResult) bool {
 	switch {
 	case r.Range != nil:
 		return len(r.Range.KVs) > 0
@@ -69,26 +70,26 @@ func hasPairs(r kv.OpResult) bool {
 	case r.Delete != nil:
 		return len(r.Delete.Prev) > 0
 	}
-	return slices.ContainsFunc(r.Txn.Responses, hasPairs)
+	return slices.ContainsFunc(r.Txn.Responses, HasPairs)
 }
 
-// newResponse returns m with the pairs of result, from which m was converted. It takes ownership of result.
-func newResponse(m proto.Message, result kv.OpResult) *kvResponse {
-	r := &kvResponse{}
+// NewResponse returns m with the pairs of result, from which m was converted. It takes ownership of result.
+func NewResponse(m proto.Message, result kv.OpResult) *Response {
+	r := &Response{}
 	r.addResult(m, result)
 	return r
 }
 
-// newStreamResponse returns the RangeStreamResponse that contains m with the given pairs. It takes ownership of them.
-func newStreamResponse(m *pb.RangeResponse, pairs []kv.KeyValue) *kvResponse {
-	r := &kvResponse{}
+// NewStreamResponse returns the RangeStreamResponse that contains m with the given pairs. It takes ownership of them.
+func NewStreamResponse(m *pb.RangeResponse, pairs []kv.KeyValue) *Response {
+	r := &Response{}
 	r.nest(streamResponse, func() { r.add(m, rangeKVs, pairs) })
 	return r
 }
 
-func (r *kvResponse) addResult(m proto.Message, result kv.OpResult) {
+func (r *Response) addResult(m proto.Message, result kv.OpResult) {
 	switch {
-	case !hasPairs(result):
+	case !HasPairs(result):
 		r.add(m, 0, nil)
 	case result.Range != nil:
 		r.add(m, rangeKVs, result.Range.KVs)
@@ -101,7 +102,7 @@ func (r *kvResponse) addResult(m proto.Message, result kv.OpResult) {
 	}
 }
 
-func (r *kvResponse) addTxn(m *pb.TxnResponse, result *kv.Result) {
+func (r *Response) addTxn(m *pb.TxnResponse, result *kv.Result) {
 	r.add(&pb.TxnResponse{Header: m.GetHeader(), Succeeded: m.GetSucceeded()}, 0, nil)
 	for i, op := range m.GetResponses() {
 		field, content := contentOf(op)
@@ -125,7 +126,7 @@ func contentOf(op *pb.ResponseOp) (protowire.Number, proto.Message) {
 }
 
 // nest adds a nested message, which consists of all that addContent adds.
-func (r *kvResponse) nest(field protowire.Number, addContent func()) {
+func (r *Response) nest(field protowire.Number, addContent func()) {
 	at, before := len(r.parts), r.size
 	r.parts = append(r.parts, responsePart{field: field})
 	addContent()
@@ -136,7 +137,7 @@ func (r *kvResponse) nest(field protowire.Number, addContent func()) {
 }
 
 // add adds the fields of m, followed by pairs as the repeated field pairField.
-func (r *kvResponse) add(m proto.Message, pairField protowire.Number, pairs []kv.KeyValue) {
+func (r *Response) add(m proto.Message, pairField protowire.Number, pairs []kv.KeyValue) {
 	size := proto.Size(m)
 	r.parts = append(r.parts, responsePart{message: m, messageBytes: size, pairs: pairs, pairField: pairField})
 	r.size += size
@@ -148,11 +149,11 @@ func (r *kvResponse) add(m proto.Message, pairField protowire.Number, pairs []kv
 }
 
 // MemoryBytes implements grpclimit.Encoder.
-func (r *kvResponse) MemoryBytes() int { return r.size + r.shared.overhead }
+func (r *Response) MemoryBytes() int { return r.size + r.shared.overhead }
 
 // Encode implements grpclimit.Encoder. It clears each pair that it has encoded, so that the garbage collector can free
 // the pair while the next pairs are encoded.
-func (r *kvResponse) Encode() (_ mem.BufferSlice, err error) {
+func (r *Response) Encode() (_ mem.BufferSlice, err error) {
 	w := newChunkWriter(r.size, r.shared)
 	for _, p := range r.parts {
 		if p.field != 0 {

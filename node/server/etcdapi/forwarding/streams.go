@@ -1,4 +1,4 @@
-package etcdapi
+package forwarding
 
 import (
 	"context"
@@ -103,14 +103,17 @@ func (p *leaderStreams) close(l *leaderStream) {
 	p.open.Add(-1)
 }
 
-// renewalForwarder forwards the renewals of one client stream.
-type renewalForwarder struct {
+// Forwarder forwards the renewals of one client stream.
+type Forwarder struct {
 	streams *leaderStreams
 	current *leaderStream // nil before the first renewal, and after an error
 }
 
-// renew renews leases on the leader, and returns their TTLs. If ctx ends first, the stream to the leader is canceled.
-func (f *renewalForwarder) renew(ctx context.Context, conn *grpc.ClientConn, ids []int64) ([]int64, error) {
+// NewForwarder returns a forwarder for a new client stream.
+func (l *Leader) NewForwarder() *Forwarder { return &Forwarder{streams: &l.renewals} }
+
+// Renew renews leases on the leader, and returns their TTLs. If ctx ends first, the stream to the leader is canceled.
+func (f *Forwarder) Renew(ctx context.Context, conn *grpc.ClientConn, ids []int64) ([]int64, error) {
 	if f.current != nil && f.current.conn != conn { // the leader has changed
 		f.discard()
 	}
@@ -132,13 +135,13 @@ func (f *renewalForwarder) renew(ctx context.Context, conn *grpc.ClientConn, ids
 	return ttls, err
 }
 
-func (f *renewalForwarder) discard() {
+func (f *Forwarder) discard() {
 	f.streams.close(f.current)
 	f.current = nil
 }
 
-// close must be called when the client's stream has ended.
-func (f *renewalForwarder) close() {
+// Close must be called when the client's stream has ended.
+func (f *Forwarder) Close() {
 	if f.current != nil {
 		f.streams.keep(f.current)
 	}

@@ -1,11 +1,9 @@
-package etcdapi
+package forwarding
 
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
-	"net/netip"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -20,11 +18,11 @@ import (
 	"google.golang.org/grpc/status"
 
 	"raftsman.dev/node/outcome"
-	"raftsman.dev/node/raft"
+	"raftsman.dev/node/server/etcdapi/forwarding/forwardingtest"
 	"raftsman.dev/node/server/intercept"
 )
 
-// These tests cover serveOrForward, with which a follower passes a request to the leader. It first calls the function
+// These tests cover ServeOrForward, with which a follower passes a request to the leader. It first calls the function
 // local, and calls remote on a connection to the leader if local returns ErrNotLeader. A "repeatable" request, such as
 // a lease renewal, is safe to send twice. It is retried at the next leader, and it stays with the last known leader
 // while no leader is known.
@@ -32,69 +30,7 @@ import (
 // The follower is a fake whose view of the leader the test sets. Tests that need real connections run gRPC servers as
 // leaders. The others use addresses such as 127.0.0.1:1, where nothing listens, only to identify a leader.
 
-// fakeFollower is a fake member that knows only the leader's address.
-type fakeFollower struct {
-	Services
-	now      atomic.Pointer[leadership]
-	dialed   atomic.Pointer[net.Conn] // the most recently dialed connection
-	leads    atomic.Bool
-	stopping chan struct{}
-}
-
-// leadership is a period in which the follower's view of the leader does not change. leaderCtx is canceled at its end.
-type leadership struct {
-	leaderCtx context.Context
-	end       context.CancelFunc
-	address   string // "" for no leader
-}
-
-func newFakeFollower(address string) *fakeFollower {
-	f := &fakeFollower{}
-	f.setLeader(address)
-	return f
-}
-
-func (f *fakeFollower) setLeader(address string) {
-	next := &leadership{address: address}
-	next.leaderCtx, next.end = context.WithCancel(context.Background())
-	if last := f.now.Swap(next); last != nil {
-		last.end()
-	}
-}
-
-// Leader uses the leader's port as its member ID.
-func (f *fakeFollower) Leader() (context.Context, raft.MemberID) {
-	now := f.now.Load()
-	address, _ := netip.ParseAddrPort(now.address)
-	return now.leaderCtx, raft.MemberID(address.Port())
-}
-
-func (f *fakeFollower) DialMember(ctx context.Context, id raft.MemberID) (net.Conn, error) {
-	c, err := new(net.Dialer).DialContext(ctx, "tcp", fmt.Sprint("127.0.0.1:", uint64(id)))
-	if err == nil {
-		f.dialed.Store(&c)
-	}
-	return c, err
-}
-
-func (f *fakeFollower) Leads() bool { return f.leads.Load() }
-
-func (f *fakeFollower) ConnectedPeers() []raft.MemberID { return nil }
-
-const requestTimeout = 7 * time.Second
-
-func (f *fakeFollower) RequestTimeout() time.Duration { return requestTimeout }
-
-func (f *fakeFollower) Serving() error            { return nil }
-func (f *fakeFollower) Stopping() <-chan struct{} { return f.stopping }
-func (f *fakeFollower) Header() Header            { return Header{} }
-func (f *fakeFollower) Renew(context.Context, []int64) ([]int64, error) {
-	return nil, outcome.ErrNotLeader
-}
-
-func (f *fakeFollower) TimeLeft(context.Context, int64) (int64, int64, error) {
-	return 0, 0, outcome.ErrNotLeader
-}
+type follower = forwardingtest.Follower
 
 // fakeLeader is a gRPC server that responds to MemberPromote with its own name. It signals each request on arrived, and
 // then waits for release before it responds.
@@ -149,10 +85,10 @@ func newFakeLeader(t *testing.T, name string) (*fakeLeader, string) {
 }
 
 // promote forwards a MemberPromote request, and returns the name of the leader that responded.
-func promote(ctx context.Context, l *leaderConn) (string, error) {
+func promote(ctx context.Context, l *Leader) (string, error) {
 	local := func() (*pb.MemberPromoteResponse, error) { return nil, outcome.ErrNotLeader }
-	r, err := serveOrForward(ctx, l, notRepeatable, local,
-		remoteCall(&pb.MemberPromoteRequest{}, pb.NewClusterClient, pb.ClusterClient.MemberPromote))
+	r, err := ServeOrForward(ctx, l, NotRepeatable, local,
+		RemoteCall(&pb.MemberPromoteRequest{}, pb.NewClusterClient, pb.ClusterClient.MemberPromote))
 	if err != nil {
 		return "", err
 	}
@@ -167,9 +103,9 @@ func TestForwardingFollowsLeader(t *testing.T) {
 	defer cancel()
 	a, addressA := newFakeLeader(t, "a")
 	b, addressB := newFakeLeader(t, "b")
-	f := newFakeFollower(addressA)
-	l := &leaderConn{member: f}
-	defer l.close()
+	f := forwardingtest.NewFollower(addressA)
+	l := &Leader{member: f}
+	defer l.Close()
 	close(b.release)
 
 	type answer struct {
@@ -199,7 +135,7 @@ func TestForwardingFollowsLeader(t *testing.T) {
 	}
 
 	// The leader changes, so the outcome of the tenth request is unknown.
-	f.setLeader(addressB)
+	f.SetLeader(addressB)
 	if got := <-responses; !errors.Is(got.err, rpctypes.ErrGRPCLeaderChanged) {
 		t.Fatalf("pending request at the old leader = %q, %v; want ErrGRPCLeaderChanged", got.name, got.err)
 	}
@@ -208,7 +144,7 @@ func TestForwardingFollowsLeader(t *testing.T) {
 	}
 
 	// Without a leader, a request waits until a leader is known.
-	f.setLeader("")
+	f.SetLeader("")
 	go func() {
 		name, err := promote(ctx, l)
 		responses <- answer{name, err}
@@ -218,7 +154,7 @@ func TestForwardingFollowsLeader(t *testing.T) {
 		t.Fatalf("request without a leader returned %v, want it to wait", got)
 	case <-time.After(2 * leaderRetryInterval):
 	}
-	f.setLeader(addressB)
+	f.SetLeader(addressB)
 	if got := <-responses; got.name != "b" || got.err != nil {
 		t.Fatalf("once a leader is known, the response comes from %q (error %v), want b", got.name, got.err)
 	}
@@ -232,12 +168,12 @@ func TestWorkingConnectionIsNotPruned(t *testing.T) {
 	close(a.release)
 	close(b.release)
 
-	f := newFakeFollower("")
-	l := &leaderConn{member: f}
-	defer l.close()
+	f := forwardingtest.NewFollower("")
+	l := &Leader{member: f}
+	defer l.Close()
 
 	for _, address := range []string{addressA, addressB, addressA} {
-		f.setLeader(address)
+		f.SetLeader(address)
 		if _, err := promote(t.Context(), l); err != nil {
 			t.Fatal(err)
 		}
@@ -254,8 +190,8 @@ func TestForwardingEnds(t *testing.T) {
 
 	a, address := newFakeLeader(t, "a")
 
-	f := newFakeFollower(address)
-	l := &leaderConn{member: f}
+	f := forwardingtest.NewFollower(address)
+	l := &Leader{member: f}
 
 	// A request that came from another member is not forwarded again.
 	_, memberInfo, _ := intercept.MemberCredentials().ServerHandshake(nil)
@@ -283,8 +219,8 @@ func TestForwardingEnds(t *testing.T) {
 		response <- err
 	}()
 	<-a.arrived
-	l.close()
-	l.close()
+	l.Close()
+	l.Close()
 	if err := <-response; status.Code(err) != codes.Unavailable {
 		t.Fatalf("request pending during close: error = %v, want code Unavailable", err)
 	}
@@ -307,8 +243,8 @@ func TestLeaderConnReconnects(t *testing.T) {
 
 	address := listener.Addr().String()
 	listener.Close()
-	l := &leaderConn{member: newFakeFollower(address)}
-	defer l.close()
+	l := &Leader{member: forwardingtest.NewFollower(address)}
+	defer l.Close()
 
 	if _, err := promote(ctx, l); status.Code(err) != codes.Unavailable {
 		t.Fatalf("request to an unreachable leader: error = %v, want code Unavailable", err)
@@ -340,116 +276,18 @@ func TestLeaderConnReconnects(t *testing.T) {
 	}
 }
 
-// fakeLeaseLeader is a leader that reports a TTL of 7 s for every lease.
-type fakeLeaseLeader struct{ pb.UnimplementedLeaseServer }
-
-func (fakeLeaseLeader) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
-	for {
-		r, err := stream.Recv()
-		if err != nil {
-			return err
-		}
-		if err := stream.Send(&pb.LeaseKeepAliveResponse{ID: r.ID, TTL: 7}); err != nil {
-			return err
-		}
-	}
-}
-
-func (fakeLeaseLeader) LeaseTimeToLive(
-	_ context.Context,
-	r *pb.LeaseTimeToLiveRequest,
-) (*pb.LeaseTimeToLiveResponse, error) {
-	return &pb.LeaseTimeToLiveResponse{ID: r.ID, TTL: 7}, nil
-}
-
-// TestLeaseRequestsLeaveHungLeader checks that a forwarded lease request moves to the next leader as soon as that
-// leader is known, even on a keep-alive stream that is already in use. It also checks that a request is retried if its
-// connection is closed, as happens when the TLS mode changes.
-func TestLeaseRequestsLeaveHungLeader(t *testing.T) {
-	t.Parallel()
-
-	// Nothing ever accepts from this listener, so connections to it succeed but get no response.
-	hung, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer hung.Close()
-
-	good, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	server := grpc.NewServer()
-	pb.RegisterLeaseServer(server, fakeLeaseLeader{})
-	go func() { _ = server.Serve(good) }()
-	defer server.Stop()
-	address := good.Addr().String()
-
-	f := newFakeFollower(address)
-	l := &leaderConn{member: f}
-	defer l.close()
-	s := &leaseServer{services: Services{Member: f, Leases: f, Auth: authDisabled()}, leader: l}
-	toLeader := &renewalForwarder{streams: &l.renewals}
-	defer toLeader.close()
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
-	defer cancel()
-
-	for name, request := range map[string]func() (int64, error){
-		"LeaseKeepAlive": func() (int64, error) {
-			ttls, err := s.renewOrForward(ctx, toLeader, []int64{1})
-			if err != nil {
-				return 0, err
-			}
-			return ttls[0], nil
-		},
-		"LeaseTimeToLive": func() (int64, error) {
-			r, err := s.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: 1})
-			return r.GetTTL(), err
-		},
-	} {
-		for what, before := range map[string]string{
-			"old leader hangs":         hung.Addr().String(),
-			"old leader not listening": "127.0.0.1:1",
-		} {
-			// Establish a connection, and for keep-alives a stream, to the working leader.
-			f.setLeader(address)
-			if ttl, err := request(); ttl != 7 || err != nil {
-				t.Fatalf("%s returns the TTL %d (error %v), want 7", name, ttl, err)
-			}
-
-			// Close that connection. The next request must reconnect.
-			(*f.dialed.Load()).Close()
-			if ttl, err := request(); ttl != 7 || err != nil {
-				t.Fatalf("%s after the connection was closed = %d, %v; want TTL 7", name, ttl, err)
-			}
-
-			// Send a request to the broken leader, and announce the working leader a little later. The request must
-			// follow long before it would time out.
-			f.setLeader(before)
-			time.AfterFunc(3*leaderRetryInterval, func() { f.setLeader(address) })
-			began := time.Now()
-			if ttl, err := request(); ttl != 7 || err != nil {
-				t.Errorf("%s after a leader change (%s) = %d, %v; want TTL 7", name, what, ttl, err)
-			}
-			if took := time.Since(began); took > requestTimeout/2 {
-				t.Errorf("%s after a leader change (%s) took %v, want at most %v", name, what, took, requestTimeout/2)
-			}
-		}
-	}
-}
-
 // TestRequestAtFormerLeaderTimesOut checks that the client gets a timeout instead of "not leader", which is meant only
 // for the forwarding member.
 func TestRequestAtFormerLeaderTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := &leaderConn{member: newFakeFollower("127.0.0.1:1")}
-		defer l.close()
+		l := &Leader{member: forwardingtest.NewFollower("127.0.0.1:1")}
+		defer l.Close()
 
 		local := func() (any, error) { return nil, outcome.ErrNotLeader }
 		remote := func(context.Context, *grpc.ClientConn) (any, error) { return nil, rpctypes.ErrGRPCNotLeader }
-		_, err := serveOrForward(t.Context(), l, repeatable, local, remote)
+		_, err := ServeOrForward(t.Context(), l, Repeatable, local, remote)
 		if !errors.Is(err, rpctypes.ErrGRPCTimeout) {
-			t.Errorf("serveOrForward: error = %v, want ErrGRPCTimeout", err)
+			t.Errorf("ServeOrForward: error = %v, want ErrGRPCTimeout", err)
 		}
 	})
 }
@@ -457,15 +295,15 @@ func TestRequestAtFormerLeaderTimesOut(t *testing.T) {
 // TestStoppingMemberAwaitsNoLeader checks that a request does not wait for a leader on a stopping member. A removed or
 // isolated member never learns of another leader, so a keep-alive that waited there could cost the client its lease.
 func TestStoppingMemberAwaitsNoLeader(t *testing.T) {
-	f := newFakeFollower("")
-	f.stopping = make(chan struct{})
-	close(f.stopping)
+	f := forwardingtest.NewFollower("")
+	f.Stop = make(chan struct{})
+	close(f.Stop)
 
 	local := func() (*pb.LeaseTimeToLiveResponse, error) { return nil, outcome.ErrNotLeader }
-	remote := remoteCall(&pb.LeaseTimeToLiveRequest{}, pb.NewLeaseClient, pb.LeaseClient.LeaseTimeToLive)
-	_, err := serveOrForward(t.Context(), &leaderConn{member: f}, repeatable, local, remote)
+	remote := RemoteCall(&pb.LeaseTimeToLiveRequest{}, pb.NewLeaseClient, pb.LeaseClient.LeaseTimeToLive)
+	_, err := ServeOrForward(t.Context(), &Leader{member: f}, Repeatable, local, remote)
 	if !errors.Is(err, rpctypes.ErrGRPCStopped) {
-		t.Errorf("serveOrForward: error = %v, want ErrGRPCStopped", err)
+		t.Errorf("ServeOrForward: error = %v, want ErrGRPCStopped", err)
 	}
 }
 
@@ -473,9 +311,9 @@ func TestStoppingMemberAwaitsNoLeader(t *testing.T) {
 // follower must forward renewals throughout, over the same connection.
 func TestLateHeartbeatsKeepTheConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakeFollower("")
-		l := &leaderConn{member: f}
-		defer l.close()
+		f := forwardingtest.NewFollower("")
+		l := &Leader{member: f}
+		defer l.Close()
 
 		used := map[*grpc.ClientConn]bool{}
 		local := func() (any, error) { return nil, outcome.ErrNotLeader }
@@ -485,8 +323,8 @@ func TestLateHeartbeatsKeepTheConnection(t *testing.T) {
 		}
 
 		for _, leader := range []string{"127.0.0.1:1", "", "127.0.0.1:1"} {
-			f.setLeader(leader)
-			if _, err := serveOrForward(t.Context(), l, repeatable, local, remote); err != nil {
+			f.SetLeader(leader)
+			if _, err := ServeOrForward(t.Context(), l, Repeatable, local, remote); err != nil {
 				t.Errorf("with leader %q: error = %v, want nil", leader, err)
 			}
 		}
@@ -500,27 +338,27 @@ func TestLateHeartbeatsKeepTheConnection(t *testing.T) {
 // that happens one second later determines how long the renewal keeps waiting.
 func TestRenewalWaitsAtLastLeader(t *testing.T) {
 	const clientTimeout = time.Minute
-	win := func(f *fakeFollower) {
-		f.leads.Store(true)
-		f.setLeader("")
+	win := func(f *follower) {
+		f.IsLeader.Store(true)
+		f.SetLeader("")
 	}
 
 	for name, c := range map[string]struct {
-		event func(*fakeFollower)
+		event func(*follower)
 		want  time.Duration
 	}{
 		// The renewal stays with the same leader, so only the client's own timeout ends it.
-		"the leader returns":   {func(f *fakeFollower) { f.setLeader("127.0.0.1:1") }, clientTimeout},
-		"another member leads": {func(f *fakeFollower) { f.setLeader("127.0.0.1:2") }, time.Second},
+		"the leader returns":   {func(f *follower) { f.SetLeader("127.0.0.1:1") }, clientTimeout},
+		"another member leads": {func(f *follower) { f.SetLeader("127.0.0.1:2") }, time.Second},
 		"this member leads":    {win, time.Second},
-		"this member stops":    {func(f *fakeFollower) { close(f.stopping) }, time.Second},
-		"no member leads":      {func(*fakeFollower) {}, requestTimeout},
+		"this member stops":    {func(f *follower) { close(f.Stop) }, time.Second},
+		"no member leads":      {func(*follower) {}, forwardingtest.RequestTimeout},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			f := newFakeFollower("127.0.0.1:1")
-			f.stopping = make(chan struct{})
-			l := &leaderConn{member: f}
-			defer l.close()
+			f := forwardingtest.NewFollower("127.0.0.1:1")
+			f.Stop = make(chan struct{})
+			l := &Leader{member: f}
+			defer l.Close()
 
 			ctx, cancel := context.WithTimeout(t.Context(), clientTimeout)
 			defer cancel()
@@ -529,39 +367,15 @@ func TestRenewalWaitsAtLastLeader(t *testing.T) {
 			local := func() (time.Duration, error) { return 0, outcome.ErrNotLeader }
 			// remote stands for a leader that never answers. It returns how long the renewal was allowed to wait.
 			remote := func(ctx context.Context, _ *grpc.ClientConn) (time.Duration, error) {
-				f.setLeader("")
+				f.SetLeader("")
 				time.AfterFunc(time.Second, func() { c.event(f) })
 				<-ctx.Done()
 				return time.Since(began), nil
 			}
 
-			if waited, err := serveOrForward(ctx, l, repeatable, local, remote); waited != c.want || err != nil {
+			if waited, err := ServeOrForward(ctx, l, Repeatable, local, remote); waited != c.want || err != nil {
 				t.Errorf("%s: the renewal waited %v (error %v), want %v", name, waited, err, c.want)
 			}
 		})
 	}
-}
-
-// deposedLeader is a leader that is deposed during a ReadIndex round, which then never completes.
-type deposedLeader struct{ *fakeFollower }
-
-func (d deposedLeader) Renew(ctx context.Context, _ []int64) ([]int64, error) {
-	d.setLeader("127.0.0.1:1")
-	<-ctx.Done()
-	return nil, ctx.Err()
-}
-
-// TestDeposedLeaderAbandonsItsRound checks that a deposed leader fails a renewal immediately, so that the renewal can
-// be forwarded even if the Raft connections are stalled.
-func TestDeposedLeaderAbandonsItsRound(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		d := deposedLeader{newFakeFollower("")}
-		s := &leaseServer{services: Services{Member: d, Leases: d, Auth: authDisabled()}}
-		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
-		defer cancel()
-
-		if _, err := s.renew(ctx, []int64{1}); !errors.Is(err, outcome.ErrNotLeader) {
-			t.Errorf("renew: error = %v, want %v", err, outcome.ErrNotLeader)
-		}
-	})
 }

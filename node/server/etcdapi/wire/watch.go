@@ -1,4 +1,4 @@
-package etcdapi
+package wire
 
 import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -18,7 +18,7 @@ import (
 // and the small values. A large value is not copied (see chunks.go). Three functions write the parts of a response:
 //
 //	header { cluster member revision term }  watch_id ...   events { kv {...} prev_kv {...} }  events ...  fragment
-//	appendHead                                              appendEvent                                    appendMore
+//	AppendHead                                              AppendEvent                                    AppendMore
 //
 // TestWatchEncoding checks the result against the generated types.
 //
@@ -48,13 +48,13 @@ const (
 
 // Encoded sizes.
 const (
-	flagBytes = tagBytes + 1
-	headBytes = 80 // upper bound for appendHead, excluding the cancel reason
+	FlagBytes = tagBytes + 1
+	HeadBytes = 80 // upper bound for AppendHead, excluding the cancel reason
 )
 
-// appendHead appends all fields of a response that precede its events.
-func appendHead(b []byte, h Header, r *watch.Response) []byte {
-	header := make([]byte, 0, headBytes)
+// AppendHead appends all fields of a response that precede its events.
+func AppendHead(b []byte, h Header, r *watch.Response) []byte {
+	header := make([]byte, 0, HeadBytes)
 	header = appendNumber(header, headerClusterID, h.ClusterID)
 	header = appendNumber(header, headerMemberID, h.MemberID)
 	if r.CompactRevision == 0 { // as in etcd, a cancellation due to compaction has no revision
@@ -80,34 +80,34 @@ func cancelReason(err error) string {
 	return status.Convert(etcderr.ToStatus(err)).Message()
 }
 
-// appendMore appends the flag that reports whether more fragments follow. It appends at most flagBytes.
-func appendMore(b []byte, more bool) []byte {
+// AppendMore appends the flag that reports whether more fragments follow. It appends at most FlagBytes.
+func AppendMore(b []byte, more bool) []byte {
 	return appendNumber(b, responseFragment, protowire.EncodeBool(more))
 }
 
-// fragment is the part of a response's events that is sent in one message. Most responses have a single fragment.
-type fragment struct {
+// Fragment is the part of a response's events that is sent in one message. Most responses have a single fragment.
+type Fragment struct {
 	events []*watch.Event
 	prevKV bool
 	bytes  int // upper bound for the encoded size of the events
 	shared sharedValues
 }
 
-// nextFragment returns the first of the events that fit in a response of maximum bytes, and at least one event.
-func nextFragment(events []*watch.Event, r *watch.Request, maximum int) (f fragment) {
+// NextFragment returns the first of the events that fit in a response of maximum bytes, and at least one event.
+func NextFragment(events []*watch.Event, r *watch.Request, maximum int) (f Fragment) {
 	for i, e := range events {
 		var size, prevValueBytes int
 		switch {
-		case r.PrevKV && e.DeferredBytes > 0: // only the size is known, and encode reads the version from the store
-			size = eventBytes(&e.Event, nil) + e.DeferredBytes + versionOverhead
+		case r.PrevKV && e.DeferredBytes > 0: // only the size is known, and Encode reads the version from the store
+			size = EventBytes(&e.Event, nil) + e.DeferredBytes + versionOverhead
 			prevValueBytes = e.DeferredBytes - len(e.KV.Key)
 		case r.PrevKV && e.Prev != nil:
-			size = eventBytes(&e.Event, e.Prev)
+			size = EventBytes(&e.Event, e.Prev)
 			prevValueBytes = len(e.Prev.Value)
 		default:
-			size = eventBytes(&e.Event, nil)
+			size = EventBytes(&e.Event, nil)
 		}
-		if i > 0 && headBytes+f.bytes+size >= maximum {
+		if i > 0 && HeadBytes+f.bytes+size >= maximum {
 			break
 		}
 
@@ -121,13 +121,16 @@ func nextFragment(events []*watch.Event, r *watch.Request, maximum int) (f fragm
 	return f
 }
 
-// memoryBytes returns the memory that the result of encode keeps alive, apart from its head.
-func (f *fragment) memoryBytes() int { return f.bytes + flagBytes + f.shared.overhead }
+// Len returns the number of events.
+func (f *Fragment) Len() int { return len(f.events) }
 
-// encode returns a response that consists of head, which comes from appendHead, the events, and the flag for more
+// MemoryBytes returns the memory that the result of Encode keeps alive, apart from its head.
+func (f *Fragment) MemoryBytes() int { return f.bytes + FlagBytes + f.shared.overhead }
+
+// Encode returns a response that consists of head, which comes from AppendHead, the events, and the flag for more
 // fragments. It reads any previous versions that have not been loaded yet from the stream's store.
-func (f *fragment) encode(head []byte, s *watch.Stream, more bool) (_ mem.BufferSlice, err error) {
-	w := newChunkWriter(len(head)+f.bytes+flagBytes, f.shared)
+func (f *Fragment) Encode(head []byte, s *watch.Stream, more bool) (_ mem.BufferSlice, err error) {
+	w := newChunkWriter(len(head)+f.bytes+FlagBytes, f.shared)
 	w.makeRoom(len(head))
 	w.buffer = append(w.buffer, head...)
 
@@ -147,8 +150,8 @@ func (f *fragment) encode(head []byte, s *watch.Stream, more bool) (_ mem.Buffer
 		}
 	}
 
-	w.makeRoom(flagBytes)
-	w.buffer = appendMore(w.buffer, more)
+	w.makeRoom(FlagBytes)
+	w.buffer = AppendMore(w.buffer, more)
 	w.endChunk()
 	return w.chunks, nil
 }
@@ -162,8 +165,8 @@ func appendEventHead(b []byte, e *kv.Event, prev *kv.KeyValue) []byte {
 	return b
 }
 
-// appendEvent appends an event to a response, with copies of its values. prev may be nil.
-func appendEvent(b []byte, e *kv.Event, prev *kv.KeyValue) []byte {
+// AppendEvent appends an event to a response, with copies of its values. prev may be nil.
+func AppendEvent(b []byte, e *kv.Event, prev *kv.KeyValue) []byte {
 	b = appendVersion(appendEventHead(b, e, prev), eventKV, &e.KV)
 	if prev != nil {
 		b = appendVersion(b, eventPrevKV, prev)
@@ -171,13 +174,13 @@ func appendEvent(b []byte, e *kv.Event, prev *kv.KeyValue) []byte {
 	return b
 }
 
-// eventBytes returns how many bytes appendEvent appends.
-func eventBytes(e *kv.Event, prev *kv.KeyValue) int { return fieldBytes(eventLength(e, prev)) }
+// EventBytes returns how many bytes AppendEvent appends.
+func EventBytes(e *kv.Event, prev *kv.KeyValue) int { return fieldBytes(eventLength(e, prev)) }
 
 func eventLength(e *kv.Event, prev *kv.KeyValue) int {
 	length := fieldBytes(versionLength(&e.KV))
 	if e.Deletion() {
-		length += flagBytes
+		length += FlagBytes
 	}
 	if prev != nil {
 		length += fieldBytes(versionLength(prev))

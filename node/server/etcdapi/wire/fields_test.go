@@ -1,4 +1,4 @@
-package etcdapi
+package wire
 
 import (
 	"math/rand/v2"

@@ -1,4 +1,4 @@
-package etcdapi
+package forwarding
 
 import (
 	"context"
@@ -65,10 +65,10 @@ func expectStream(t *testing.T, streams *leaderStreams, conn *grpc.ClientConn, c
 	t.Helper()
 	ctx, cancel := context.WithCancel(intercept.WithCaller(t.Context(), caller))
 	defer cancel()
-	f := &renewalForwarder{streams: streams}
-	defer f.close()
+	f := &Forwarder{streams: streams}
+	defer f.Close()
 
-	ttls, err := f.renew(ctx, conn, []int64{1})
+	ttls, err := f.Renew(ctx, conn, []int64{1})
 	if err != nil || ttls[0] != want {
 		t.Errorf("the renewal of %+v used the stream %v, want %d; error: %v", caller, ttls, want, err)
 	}
@@ -103,16 +103,16 @@ func TestFailedRenewalClosesIdleStreams(t *testing.T) {
 		var streams leaderStreams
 		conn := new(numberingLeader).connect(t)
 
-		failing := &renewalForwarder{streams: &streams}
-		if _, err := failing.renew(t.Context(), conn, []int64{1}); err != nil {
+		failing := &Forwarder{streams: &streams}
+		if _, err := failing.Renew(t.Context(), conn, []int64{1}); err != nil {
 			t.Fatal(err)
 		}
 		expectStream(t, &streams, conn, auth.Caller{}, 2)
 
-		if _, err := failing.renew(t.Context(), conn, []int64{0}); status.Code(err) != codes.Unavailable {
+		if _, err := failing.Renew(t.Context(), conn, []int64{0}); status.Code(err) != codes.Unavailable {
 			t.Errorf("error = %v, want Unavailable", err)
 		}
-		failing.close()
+		failing.Close()
 		expectStream(t, &streams, conn, auth.Caller{}, 3)
 	})
 }

@@ -1,4 +1,4 @@
-package etcdapi
+package wire
 
 import (
 	"math/rand/v2"
@@ -43,14 +43,14 @@ func TestWatchEncoding(t *testing.T) {
 		want.Fragment = flag()
 
 		// Encode the response as watchServer.send does.
-		head := appendHead(nil, h, r)
-		f := nextFragment(r.Events, r.Request, 1<<30)
-		chunks, err := f.encode(head, nil, want.Fragment)
+		head := AppendHead(nil, h, r)
+		f := NextFragment(r.Events, r.Request, 1<<30)
+		chunks, err := f.Encode(head, nil, want.Fragment)
 		if err != nil {
 			t.Fatalf("response %d: encode: %v", i, err)
 		}
 		encoded := chunks.Materialize()
-		if got := len(encoded) - len(head) - len(appendMore(nil, want.Fragment)); got != f.bytes {
+		if got := len(encoded) - len(head) - len(AppendMore(nil, want.Fragment)); got != f.bytes {
 			t.Fatalf("response %d: the events take %d bytes, want the reserved %d", i, got, f.bytes)
 		}
 
@@ -79,18 +79,18 @@ func TestWatchEncodingSharesLargeValues(t *testing.T) {
 		for _, pair := range pageOf(c.keyBytes, c.valueBytes).Range.KVs[:count] {
 			events = append(events, &watch.Event{Event: kv.Event{KV: pair}, Prev: &pair})
 		}
-		f := nextFragment(events, &watch.Request{PrevKV: true}, 1<<30)
+		f := NextFragment(events, &watch.Request{PrevKV: true}, 1<<30)
 
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
-		_, err := f.encode(nil, nil, false)
+		_, err := f.Encode(nil, nil, false)
 		runtime.ReadMemStats(&after)
 		if err != nil {
 			t.Fatal(err)
 		}
 
 		held := int(after.TotalAlloc-before.TotalAlloc) + 2*count*c.sharedBytes
-		if charged := f.memoryBytes(); held > charged+charged/16 {
+		if charged := f.MemoryBytes(); held > charged+charged/16 {
 			t.Errorf("%+v: the encoding holds %d bytes, want about the charged %d", c, held, charged)
 		}
 	}
@@ -113,9 +113,9 @@ func generatedResponse(h Header, r *watch.Response) *pb.WatchResponse {
 	}
 
 	for _, e := range r.Events {
-		event := toEvent(&e.Event)
+		event := ToEvent(&e.Event)
 		if r.Request.PrevKV {
-			event.PrevKv = toKeyValue(e.Prev)
+			event.PrevKv = ToKeyValue(e.Prev)
 		}
 		out.Events = append(out.Events, event)
 	}

@@ -1,4 +1,4 @@
-package etcdapi
+package wire
 
 import (
 	"encoding/binary"
@@ -9,7 +9,7 @@ import (
 )
 
 // This file encodes the protobuf message KeyValue, which holds one version of a key, and the fields that it consists
-// of. Watch responses (watch_encode.go) and the responses of the KV service (kv_encode.go) are built from them.
+// of. Watch responses (watch.go) and the responses of the KV service (kv.go) are built from them.
 
 // The field numbers of KeyValue, from etcd's kv.proto.
 const (

@@ -1,4 +1,4 @@
-package etcdapi
+package wire
 
 import (
 	"google.golang.org/grpc/mem"

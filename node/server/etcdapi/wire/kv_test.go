@@ -1,4 +1,4 @@
-package etcdapi
+package wire
 
 import (
 	"math/rand/v2"
@@ -46,7 +46,7 @@ func (r randomFields) txn(depth int) *kv.Result {
 
 func generatedPairs(all []kv.KeyValue) (out []*mvccpb.KeyValue) {
 	for i := range all {
-		out = append(out, toKeyValue(&all[i]))
+		out = append(out, ToKeyValue(&all[i]))
 	}
 	return out
 }
@@ -59,7 +59,7 @@ func fillPairs(m *pb.TxnResponse, res *kv.Result) {
 		case op.Range != nil:
 			out.GetResponseRange().Kvs = generatedPairs(op.Range.KVs)
 		case op.Put != nil:
-			out.GetResponsePut().PrevKv = toKeyValue(op.Put.Prev)
+			out.GetResponsePut().PrevKv = ToKeyValue(op.Put.Prev)
 		case op.Delete != nil:
 			out.GetResponseDeleteRange().PrevKvs = generatedPairs(op.Delete.Prev)
 		default:
@@ -68,7 +68,7 @@ func fillPairs(m *pb.TxnResponse, res *kv.Result) {
 	}
 }
 
-func mustEncode(t *testing.T, r *kvResponse) mem.BufferSlice {
+func mustEncode(t *testing.T, r *Response) mem.BufferSlice {
 	t.Helper()
 	chunks, err := r.Encode()
 	if err != nil {
@@ -78,7 +78,7 @@ func mustEncode(t *testing.T, r *kvResponse) mem.BufferSlice {
 }
 
 // checkEncoding checks that r decodes to want, and is as large as the library's encoding of want.
-func checkEncoding(t *testing.T, r *kvResponse, want proto.Message) {
+func checkEncoding(t *testing.T, r *Response, want proto.Message) {
 	t.Helper()
 	encoded := mustEncode(t, r).Materialize()
 	got := want.ProtoReflect().New().Interface()
@@ -100,9 +100,9 @@ func TestKVEncoding(t *testing.T) {
 	for range 300 {
 		res := rng.txn(3)
 		h := &pb.ResponseHeader{Revision: rng.number()}
-		want := toTxn(res, h)
+		want := ToTxn(res, h)
 		fillPairs(want, res)
-		checkEncoding(t, newResponse(toTxn(res, h), kv.OpResult{Txn: res}), want)
+		checkEncoding(t, NewResponse(ToTxn(res, h), kv.OpResult{Txn: res}), want)
 	}
 }
 
@@ -111,7 +111,7 @@ func TestRangeStreamEncoding(t *testing.T) {
 	for range 100 {
 		pairs, count := rng.pairs(), rng.number()
 		want := &pb.RangeStreamResponse{RangeResponse: &pb.RangeResponse{Kvs: generatedPairs(pairs), Count: count}}
-		checkEncoding(t, newStreamResponse(&pb.RangeResponse{Count: count}, pairs), want)
+		checkEncoding(t, NewStreamResponse(&pb.RangeResponse{Count: count}, pairs), want)
 	}
 }
 
@@ -129,7 +129,7 @@ func TestLargeValuesAreNotCopied(t *testing.T) {
 	for size, wantShared := range map[int]bool{sharedValueBytes - 1: false, sharedValueBytes: true} {
 		page := pageOf(10, size)
 		value := page.Range.KVs[7].Value
-		chunks := mustEncode(t, newResponse(&pb.RangeResponse{}, page))
+		chunks := mustEncode(t, NewResponse(&pb.RangeResponse{}, page))
 
 		shared := slices.ContainsFunc(chunks, func(b mem.Buffer) bool { return &b.ReadOnlyData()[0] == &value[0] })
 		if shared != wantShared {
@@ -149,7 +149,7 @@ func TestEncodingIsCharged(t *testing.T) {
 		{8 << 10, 10_000, 10_000},
 	} {
 		page := pageOf(c.keyBytes, c.valueBytes)
-		r := newResponse(&pb.RangeResponse{}, page)
+		r := NewResponse(&pb.RangeResponse{}, page)
 
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)

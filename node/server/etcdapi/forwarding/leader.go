@@ -1,4 +1,4 @@
-package etcdapi
+package forwarding
 
 import (
 	"cmp"
@@ -24,17 +24,37 @@ import (
 	"raftsman.dev/node/server/intercept"
 )
 
+// Member describes the local member's view of the leader. Its methods are safe for concurrent use.
+type Member interface {
+	// Stopping returns a channel that is closed when the member is stopping. Client streams must then end, and requests
+	// must stop waiting for a leader.
+	Stopping() <-chan struct{}
+	// Leader returns the member to which requests should be forwarded. It returns 0 if no leader is known, or if this
+	// member is the leader. leaderCtx is canceled when the result changes: another member becomes the leader, the
+	// leader is lost, or a leader becomes known.
+	Leader() (leaderCtx context.Context, leader raft.MemberID)
+	// Leads reports whether this member is the leader.
+	Leads() bool
+	// RequestTimeout returns how long a request may wait for a leader.
+	RequestTimeout() time.Duration
+	// ConnectedPeers returns the members with which this member currently exchanges Raft messages.
+	ConnectedPeers() []raft.MemberID
+	// DialMember connects to the server that handles forwarded requests on another member; see
+	// intercept.MemberCredentials.
+	DialMember(ctx context.Context, id raft.MemberID) (net.Conn, error)
+}
+
 // leaderRetryInterval is the pause between two attempts if the leader has not changed.
 const leaderRetryInterval = 50 * time.Millisecond
 
-// Values for the mayRepeat argument of serveOrForward. A repeatable request is safe to execute twice, so it can be
+// Values for the mayRepeat argument of ServeOrForward. A repeatable request is safe to execute twice, so it can be
 // retried when its outcome is unknown.
 const (
-	repeatable    = true
-	notRepeatable = false
+	Repeatable    = true
+	NotRepeatable = false
 )
 
-// serveOrForward serves a request that only the leader can serve. It first calls local, which serves the request on
+// ServeOrForward serves a request that only the leader can serve. It first calls local, which serves the request on
 // this member, or returns ErrNotLeader if this member is not the leader. In that case it calls remote to forward the
 // request to the leader's peer port. A request is forwarded over at most one hop. All errors are gRPC statuses.
 //
@@ -52,9 +72,9 @@ const (
 // A follower forgets its leader when heartbeats are late, which happens every few seconds on a lossy link. That leader
 // is usually still in office, and still expires leases, so renewals must keep reaching it. This is safe because the
 // receiver confirms its leadership before it responds.
-func serveOrForward[R any](
+func ServeOrForward[R any](
 	ctx context.Context,
-	l *leaderConn,
+	l *Leader,
 	mayRepeat bool,
 	local func() (R, error),
 	remote func(context.Context, *grpc.ClientConn) (R, error),
@@ -133,7 +153,7 @@ func forward[R any](
 // awaitSuccessor waits until a member other than last is known to be the leader, and returns ErrLeaderChanged. While no
 // leader is known, it returns ErrNoLeader at the deadline, or ErrStopped if this member stops. It returns nil if ctx
 // ends.
-func (l *leaderConn) awaitSuccessor(ctx context.Context, last raft.MemberID, deadline time.Time) error {
+func (l *Leader) awaitSuccessor(ctx context.Context, last raft.MemberID, deadline time.Time) error {
 	for {
 		leaderCtx, leader := l.member.Leader()
 		if l.member.Leads() || (leader != 0 && leader != last) {
@@ -160,8 +180,8 @@ func (l *leaderConn) awaitSuccessor(ctx context.Context, last raft.MemberID, dea
 	}
 }
 
-// remoteCall builds the remote argument for serveOrForward, which sends the request q with the given client method.
-func remoteCall[Q, R, C any](
+// RemoteCall builds the remote argument for ServeOrForward, which sends the request q with the given client method.
+func RemoteCall[Q, R, C any](
 	q Q,
 	client func(grpc.ClientConnInterface) C,
 	call func(C, context.Context, Q, ...grpc.CallOption) (R, error),
@@ -176,28 +196,31 @@ type route struct {
 	conn      *grpc.ClientConn
 }
 
-// leaderConn holds the connections over which this member forwards requests to the leader. It keeps them across leader
+// Leader holds the connections over which this member forwards requests to the leader. It keeps them across leader
 // changes, because establishing a connection takes seconds on the bad links that cause such changes.
-type leaderConn struct {
+type Leader struct {
 	member   Member
 	renewals leaderStreams
 
 	mu      sync.Mutex
 	conns   map[raft.MemberID]*grpc.ClientConn
 	last    route     // route to the last known leader; its connection is also in conns
-	checked time.Time // when connectToSuccessors last ran
+	checked time.Time // when ConnectToSuccessors last ran
 	closed  bool
 }
 
-// preconnectInterval is the minimum time between two runs of connectToSuccessors.
+// NewLeader returns the connections of the given member. The caller must call Close.
+func NewLeader(member Member) *Leader { return &Leader{member: member} }
+
+// preconnectInterval is the minimum time between two runs of ConnectToSuccessors.
 const preconnectInterval = time.Second
 
-// connectToSuccessors connects in advance to each peer that may become the next leader. A member calls it whenever it
+// ConnectToSuccessors connects in advance to each peer that may become the next leader. A member calls it whenever it
 // serves lease renewals.
 //
 // A new connection takes five round trips. At 0.6 s per round trip, that plus an election takes longer than the 6.7 s
 // that a 10 s lease has left when its client renews it.
-func (l *leaderConn) connectToSuccessors() {
+func (l *Leader) ConnectToSuccessors() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -217,11 +240,11 @@ func (l *leaderConn) connectToSuccessors() {
 // pruneLocked closes the connections to unreachable or removed peers, except for the last known leader. It also keeps
 // any connection that still works, because on a lossy link the Raft connections break first, and new connections are
 // hard to establish.
-func (l *leaderConn) pruneLocked() {
+func (l *Leader) pruneLocked() {
 	connected := l.member.ConnectedPeers()
 	for id, conn := range l.conns {
 		if id != l.last.leader && !slices.Contains(connected, id) && conn.GetState() != connectivity.Ready {
-			discard(conn)
+			Discard(conn)
 			delete(l.conns, id)
 		}
 	}
@@ -229,17 +252,17 @@ func (l *leaderConn) pruneLocked() {
 
 // connLocked returns the connection to a member, and creates it if necessary. It replaces a failed connection, because
 // gRPC would back off before reconnecting.
-func (l *leaderConn) connLocked(id raft.MemberID) (*grpc.ClientConn, error) {
+func (l *Leader) connLocked(id raft.MemberID) (*grpc.ClientConn, error) {
 	old := l.conns[id]
 	if old != nil && old.GetState() != connectivity.TransientFailure {
 		return old, nil
 	}
 
-	conn, err := dialMember(l.member, id)
+	conn, err := DialMember(l.member, id)
 	if err != nil {
 		return nil, err
 	}
-	discard(old)
+	Discard(old)
 
 	if l.conns == nil {
 		l.conns = map[raft.MemberID]*grpc.ClientConn{}
@@ -251,8 +274,8 @@ func (l *leaderConn) connLocked(id raft.MemberID) (*grpc.ClientConn, error) {
 	return conn, nil
 }
 
-// discard closes conn, which may be nil. It does so in the background, because the other member may be unresponsive.
-func discard(conn *grpc.ClientConn) {
+// Discard closes conn, which may be nil. It does so in the background, because the other member may be unresponsive.
+func Discard(conn *grpc.ClientConn) {
 	if conn != nil {
 		go func() { _ = conn.Close() }()
 	}
@@ -262,9 +285,9 @@ func discard(conn *grpc.ClientConn) {
 // shared, so the caller must not close it.
 //
 // If no leader is known, get fails with ErrNoLeader, unless orLast is set and there was a leader before. It then
-// returns the route to that leader, whose leaderCtx is already canceled. After close, get fails with ErrStopped. Even
+// returns the route to that leader, whose leaderCtx is already canceled. After Close, get fails with ErrStopped. Even
 // with an error, the route has a valid leaderCtx, on which the caller can wait for the next leader.
-func (l *leaderConn) get(orLast bool) (route, error) {
+func (l *Leader) get(orLast bool) (route, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -293,14 +316,14 @@ func (l *leaderConn) get(orLast bool) (route, error) {
 	return to, nil
 }
 
-// close permanently closes all connections, which cancels their requests. It is idempotent.
-func (l *leaderConn) close() {
+// Close permanently closes all connections, which cancels their requests. It is idempotent.
+func (l *Leader) Close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
 	l.closed = true
 	for _, conn := range l.conns {
-		discard(conn)
+		Discard(conn)
 	}
 	l.conns = nil
 }
@@ -325,8 +348,8 @@ const connectTimeout = 20 * time.Second
 // renewals. Fixing its size disables gRPC's bandwidth estimation, which would send a ping every few responses.
 const forwardWindow = 1 << 20
 
-// dialMember creates a connection to the server that handles forwarded requests on another member.
-func dialMember(self Member, id raft.MemberID) (*grpc.ClientConn, error) {
+// DialMember creates a connection to the server that handles forwarded requests on another member.
+func DialMember(self Member, id raft.MemberID) (*grpc.ClientConn, error) {
 	backoffConfig := backoff.DefaultConfig
 	backoffConfig.BaseDelay = minRetryDelay
 	backoffConfig.MaxDelay = maxRetryDelay

@@ -1,4 +1,4 @@
-package etcdapi
+package forwarding
 
 import (
 	"slices"
@@ -9,7 +9,7 @@ import (
 	"raftsman.dev/api/admin"
 )
 
-// forwardedMethods lists the methods that followers forward to the leader with serveOrForward, and the method with
+// forwardedMethods lists the methods that followers forward to the leader with ServeOrForward, and the method with
 // which a member collects the connections of the others.
 var forwardedMethods = []string{
 	admin.ConnectionsFullMethod,
