@@ -53,11 +53,8 @@ func (fakeLeaseLeader) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) erro
 	}
 }
 
-func (fakeLeaseLeader) LeaseTimeToLive(
-	_ context.Context,
-	r *pb.LeaseTimeToLiveRequest,
-) (*pb.LeaseTimeToLiveResponse, error) {
-	return &pb.LeaseTimeToLiveResponse{ID: r.ID, TTL: 7}, nil
+func (fakeLeaseLeader) timeToLive(_ context.Context, id int64) (*pb.LeaseTimeToLiveResponse, error) {
+	return &pb.LeaseTimeToLiveResponse{ID: id, TTL: 7}, nil
 }
 
 // TestLeaseRequestsLeaveHungLeader checks that a forwarded lease request moves to the next leader as soon as that
@@ -79,6 +76,7 @@ func TestLeaseRequestsLeaveHungLeader(t *testing.T) {
 	}
 	server := grpc.NewServer()
 	pb.RegisterLeaseServer(server, fakeLeaseLeader{})
+	forwarding.RegisterTimeToLive(server, newFakeFollower(""), fakeLeaseLeader{}.timeToLive)
 	go func() { _ = server.Serve(good) }()
 	defer server.Stop()
 	address := good.Addr().String()

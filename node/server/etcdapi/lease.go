@@ -11,6 +11,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"raftsman.dev/node/server/admission/grpclimit"
@@ -165,18 +166,9 @@ func (s *leaseServer) LeaseTimeToLive(
 	ctx context.Context,
 	r *pb.LeaseTimeToLiveRequest,
 ) (*pb.LeaseTimeToLiveResponse, error) {
-	if err := s.services.awaitReadable(ctx, serializableRead); err != nil {
-		return nil, err
-	}
-
 	// Ask the leader only for the TTL, and read the keys from the local store. This member could not reserve memory for
 	// a leader's response of unknown size.
-	withoutKeys := &pb.LeaseTimeToLiveRequest{ID: r.GetID()}
-	local := func() (*pb.LeaseTimeToLiveResponse, error) { return s.timeToLive(ctx, withoutKeys) }
-	remote := forwarding.RemoteCall(withoutKeys, pb.NewLeaseClient, pb.LeaseClient.LeaseTimeToLive)
-	// ServeOrForward calls local on the leader, and remote on a follower. The request only reads, so it may be
-	// repeated.
-	out, err := forwarding.ServeOrForward(ctx, s.leader, forwarding.Repeatable, local, remote)
+	out, err := s.remainingTime(ctx, r.GetID())
 	// A granted TTL of 0 means that the lease does not exist.
 	if err != nil || !r.GetKeys() || out.GetGrantedTTL() == 0 {
 		return out, err
@@ -190,6 +182,21 @@ func (s *leaseServer) LeaseTimeToLive(
 	}
 	out.Keys, err = s.attachedKeys(ctx, r.GetID())
 	return out, err
+}
+
+// remainingTime answers LeaseTimeToLive without the keys.
+func (s *leaseServer) remainingTime(ctx context.Context, id int64) (*pb.LeaseTimeToLiveResponse, error) {
+	if err := s.services.awaitReadable(ctx, serializableRead); err != nil {
+		return nil, err
+	}
+
+	local := func() (*pb.LeaseTimeToLiveResponse, error) { return s.timeToLive(ctx, id) }
+	remote := func(ctx context.Context, conn *grpc.ClientConn) (*pb.LeaseTimeToLiveResponse, error) {
+		return s.leader.TimeToLive(ctx, conn, id)
+	}
+	// ServeOrForward calls local on the leader, and remote on a follower. The request only reads, so it may be
+	// repeated.
+	return forwarding.ServeOrForward(ctx, s.leader, forwarding.Repeatable, local, remote)
 }
 
 // attachedKeys returns the keys that are attached to the lease, if the caller may read all of them.
@@ -232,12 +239,9 @@ func readLeaseKeys(v *kv.View, id int64, reserve func(bytes int) error) (keys []
 	return keys, nil
 }
 
-func (s *leaseServer) timeToLive(
-	ctx context.Context,
-	r *pb.LeaseTimeToLiveRequest,
-) (*pb.LeaseTimeToLiveResponse, error) {
-	granted, remaining, err := s.services.TimeLeft(ctx, r.GetID())
-	out := &pb.LeaseTimeToLiveResponse{Header: header(s.services, s.services.Header().Revision), ID: r.GetID()}
+func (s *leaseServer) timeToLive(ctx context.Context, id int64) (*pb.LeaseTimeToLiveResponse, error) {
+	granted, remaining, err := s.services.TimeLeft(ctx, id)
+	out := &pb.LeaseTimeToLiveResponse{Header: header(s.services, s.services.Header().Revision), ID: id}
 	if errors.Is(err, kv.ErrLeaseNotFound) {
 		out.TTL = -1
 		return out, nil

@@ -8,7 +8,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
@@ -60,21 +59,23 @@ const frameOverhead = 512 << 10
 // MaxMessageBytes is the maximum message size to configure in gRPC.
 func (l Limits) MaxMessageBytes() int { return l.RequestBytes + frameOverhead }
 
-// Register registers the etcd services with a grpclimit.Server. Methods that Raftsman does not implement return
+// Register registers the etcd services with two grpclimit.Servers. Methods that Raftsman does not implement return
 // Unimplemented. The returned function closes the connections to the leader, and must be called after the server has
 // stopped.
-func Register(s grpc.ServiceRegistrar, services Services, limits Limits) func() {
+func Register(s forwarding.Servers, services Services, limits Limits) func() {
 	leader := forwarding.NewLeader(services)
 	keys := &kvServer{services: services, limits: limits}
+	leases := &leaseServer{services: services, limits: limits, leader: leader}
 
 	pb.RegisterKVServer(s, keys)
 	pb.RegisterClusterServer(s, &clusterServer{services: services, leader: leader})
 	pb.RegisterMaintenanceServer(s, &maintenanceServer{services: services})
 	pb.RegisterWatchServer(s, &watchServer{services: services, limits: limits})
-	pb.RegisterLeaseServer(s, &leaseServer{services: services, limits: limits, leader: leader})
+	pb.RegisterLeaseServer(s, leases)
 	pb.RegisterAuthServer(s, &authServer{services: services})
 	concurrency.Register(s, queueStore{kvServer: keys, Users: services.Auth})
 	registerOwnMethods(s, services)
+	forwarding.RegisterTimeToLive(s.Members, services, leases.remainingTime)
 	return leader.Close
 }
 

@@ -13,6 +13,14 @@ import (
 	"raftsman.dev/node/store/auth"
 )
 
+// TimeToLiveStream is the method through which followers forward LeaseTimeToLive requests, any number on one stream.
+// Only the server for forwarded requests has it.
+const (
+	ForwardingService          = "raftsman.Forwarding"
+	TimeToLiveStream           = "TimeToLiveStream"
+	TimeToLiveStreamFullMethod = "/" + ForwardingService + "/" + TimeToLiveStream
+)
+
 // MemberCredentials returns the gRPC credentials for the server that handles requests forwarded by other members.
 // FromMember is true for all requests to that server, so the server must accept connections only from members.
 func MemberCredentials() credentials.TransportCredentials {

@@ -78,6 +78,8 @@ var rules = map[string]rule{
 
 	admin.ConnectionsFullMethod: {rootOnly, notAudited}, // a migration calls it every few seconds
 
+	TimeToLiveStreamFullMethod: {anyUser, notAudited},
+
 	pb.Auth_Authenticate_FullMethodName:         {anyCaller, audited},
 	pb.Auth_AuthStatus_FullMethodName:           {anyCaller, audited},
 	pb.Auth_AuthEnable_FullMethodName:           {rootOnly, audited},

@@ -3,6 +3,7 @@ package intercept_test
 import (
 	"context"
 	"errors"
+	"maps"
 	"testing"
 
 	"github.com/go-logr/logr"
@@ -10,6 +11,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"raftsman.dev/node/server/etcdapi"
+	"raftsman.dev/node/server/etcdapi/forwarding"
 	"raftsman.dev/node/server/intercept"
 	"raftsman.dev/node/store/auth"
 )
@@ -23,11 +25,16 @@ func (authDisabled) AuthState() *auth.State { return auth.New() }
 func TestEveryMethodHasARule(t *testing.T) {
 	server := grpc.NewServer()
 	defer server.Stop()
-	defer etcdapi.Register(server, etcdapi.Services{}, etcdapi.Limits{})()
+	members := grpc.NewServer()
+	defer members.Stop()
+	servers := forwarding.Servers{Clients: server, Members: members}
+	defer etcdapi.Register(servers, etcdapi.Services{}, etcdapi.Limits{})()
 
 	healthpb.RegisterHealthServer(server, healthpb.UnimplementedHealthServer{})
 	unmatchedRules := intercept.MethodsWithRule()
-	for service, info := range server.GetServiceInfo() {
+	services := members.GetServiceInfo()
+	maps.Copy(services, server.GetServiceInfo()) // the members' server has only a part of these services
+	for service, info := range services {
 		for _, m := range info.Methods {
 			method := "/" + service + "/" + m.Name
 			if !unmatchedRules[method] {

@@ -199,8 +199,8 @@ type route struct {
 // Leader holds the connections over which this member forwards requests to the leader. It keeps them across leader
 // changes, because establishing a connection takes seconds on the bad links that cause such changes.
 type Leader struct {
-	member   Member
-	renewals leaderStreams
+	member  Member
+	streams leaderStreams
 
 	mu      sync.Mutex
 	conns   map[raft.MemberID]*grpc.ClientConn

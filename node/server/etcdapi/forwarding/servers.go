@@ -14,7 +14,7 @@ import (
 var forwardedMethods = []string{
 	admin.ConnectionsFullMethod,
 	pb.Lease_LeaseKeepAlive_FullMethodName,
-	pb.Lease_LeaseTimeToLive_FullMethodName,
+	pb.Lease_LeaseTimeToLive_FullMethodName, // for followers that run 0.3
 	pb.Cluster_MemberAdd_FullMethodName,
 	pb.Cluster_MemberPromote_FullMethodName,
 	pb.Cluster_MemberUpdate_FullMethodName,

@@ -43,9 +43,14 @@ func (n *numberingLeader) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) e
 
 // connect returns a new connection to the leader, in memory.
 func (n *numberingLeader) connect(t *testing.T) *grpc.ClientConn {
-	listener := bufconn.Listen(1 << 16)
 	server := grpc.NewServer()
 	pb.RegisterLeaseServer(server, n)
+	return serveInMemory(t, server)
+}
+
+// serveInMemory runs a server until the test ends, and returns a connection to it.
+func serveInMemory(t *testing.T, server *grpc.Server) *grpc.ClientConn {
+	listener := bufconn.Listen(1 << 16)
 	go func() { _ = server.Serve(listener) }()
 	t.Cleanup(server.Stop)
 
