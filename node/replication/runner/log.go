@@ -83,7 +83,11 @@ func (r *Runner) propose(ctx context.Context, c command.Command, ended func()) (
 func (r *Runner) Barrier(ctx context.Context) error { return r.awaitBarrier(ctx, replica.NewBarrier()) }
 
 func (r *Runner) awaitBarrier(ctx context.Context, b *replica.Barrier) error {
-	r.inbox.put(func(a *arrivals) { a.barriers = append(a.barriers, b) })
+	// A single client gains nothing from waiting for others.
+	concurrent := r.openBarriers.Add(1) > 1
+	defer r.openBarriers.Add(-1)
+
+	r.inbox.putBarrier(b, concurrent)
 	result, err := awaitResult(ctx, r, b.Done())
 	return cmp.Or(err, result)
 }

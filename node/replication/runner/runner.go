@@ -78,6 +78,7 @@ type Runner struct {
 	endLeaderContext context.CancelFunc
 	counters         counters
 	applierWatch     applierWatch
+	openBarriers     atomic.Int64 // number of calls that are waiting for a barrier
 
 	statusChanged wait.Signal // notified by the main loop, and by Stop
 	storeChanged  wait.Signal // notified by the applier, and by Stop
