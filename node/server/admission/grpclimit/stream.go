@@ -91,7 +91,13 @@ func (c *conn) open(ctx context.Context, header metadata.MD, overhead int64, una
 		return nil, err
 	}
 
-	s := &stream{conn: c, id: c.opening.stream, header: header, overhead: overhead, prepaid: includedBytes}
+	s := &stream{
+		conn:     c,
+		id:       c.opening.stream,
+		header:   header,
+		overhead: overhead,
+		prepaid:  includedBytes,
+	}
 	s.Context, s.cancel = context.WithCancel(ctx) // gRPC cancels ctx when the stream ends
 	if unary && c.opening.flags&flagEndStream == 0 {
 		s.begun = make(chan struct{})
