@@ -1,5 +1,5 @@
 // Package extsort sorts more records than fit in memory. Writing a snapshot in etcd's format needs that, because the
-// store is sorted by key, whereas etcd's file is sorted by revision.
+// store is sorted by key, whereas etcd's file is sorted by revision. A restore sorts in the opposite direction.
 //
 // It is an external merge sort. Whenever the memory is full, the records in it are sorted and appended to a scratch
 // file as one run. At the end, the runs are merged. For example, with memory for three records:
@@ -26,9 +26,11 @@
 // terminates. The number of scans is about 1.5 times the total size of the records, divided by the available disk space
 // or memory.
 //
+// A restore cannot read its source again. It uses a Collector, which is the sort without the windows.
+//
 // Invariants:
-//   - Exactly the records up to sorter.last have been visited, in ascending order. Every scan skips them, so a failure
-//     in the middle of a merge neither repeats nor loses a record.
+//   - Exactly the records up to Collector.last have been visited, in ascending order. Every scan skips them, so a
+//     failure in the middle of a merge neither repeats nor loses a record.
 //   - A window is divided only below its largest sampled key, so that each part has fewer records than the window.
 //
 // # Format

@@ -94,10 +94,15 @@ func (f *runFile) writeBlock() error {
 
 func resize(b []byte, size int) []byte { return slices.Grow(b[:0], size)[:size] }
 
+// fanIn returns how many runs can be merged at a time with the given memory.
+func (f *runFile) fanIn(memoryBytes int) int {
+	return max(memoryBytes/max(f.largestBlock, blockBytes), 2)
+}
+
 // mergeAll visits the records of all runs in sorted order. If there are too many runs for memoryBytes, it first merges
 // some of them into longer runs.
 func (f *runFile) mergeAll(memoryBytes int, pace func() error, visit Visitor) error {
-	fanIn := max(memoryBytes/f.largestBlock, 2)
+	fanIn := f.fanIn(memoryBytes)
 	for len(f.runs) > fanIn {
 		// Merge the oldest runs, which are the shortest, and only as many as needed for the rest to fit into one merge.
 		count := min(fanIn, len(f.runs)-fanIn+1)

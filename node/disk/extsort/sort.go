@@ -31,99 +31,101 @@ func scratchError(cause error) error { return fmt.Errorf("%w: %w", errScratch, c
 // never called during a scan. pace is called regularly during the phases that call neither scan nor visit, and can
 // abort the sort by returning an error.
 //
-// Errors come from scan, pace or visit, or report a duplicate key. A disk failure only slows the sort down.
+// Errors come from scan, pace or visit, or wrap ErrDuplicate. A disk failure only slows the sort down.
 func Sort(r Resources, scan func(add func(key, value []byte)) error, pace func() error, visit Visitor) error {
-	s := sorter{Resources: r, scan: scan, pace: pace, visit: visit}
-	return s.sortUpTo(nil)
+	s, err := Begin(r, scan, pace)
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	return s.Finish(visit)
 }
 
-// sorter holds the state of an external merge sort. It collects records in a memory buffer, writes each full buffer to
-// a scratch file as a sorted "run", and finally merges the runs.
+// Sorter is a Sort in two steps, for a caller that needs the results of a complete scan before the first record. It
+// must be closed.
 //
 // The sort first tries to handle all keys with one scan. If the scratch file fails, or there is none, it divides the
 // key range into smaller "windows", and sorts each window with another scan. A sample of the keys, taken during the
 // failed scan, determines the window boundaries.
-type sorter struct {
-	Resources
-	scan  func(add func(key, value []byte)) error
-	pace  func() error
-	visit Visitor
+type Sorter struct {
+	resources Resources
+	scan      func(add func(key, value []byte)) error
+	pace      func() error
 
-	last   []byte // the last key that was visited
-	buffer buffer
-	warned bool
+	records *Collector
+	window  window // of the last scan
+	warned  bool
 }
 
-// sortUpTo visits the remaining records up to and including the key end, or all of them if end is nil.
-func (s *sorter) sortUpTo(end []byte) error {
-	if end != nil && bytes.Compare(end, s.last) <= 0 {
-		return nil
+// Begin runs the first scan of a sort. See Sort for the arguments. Errors come from scan.
+func Begin(r Resources, scan func(add func(key, value []byte)) error, pace func() error) (*Sorter, error) {
+	s := &Sorter{resources: r, scan: scan, pace: pace, records: NewCollector(r)}
+	if err := s.collect(nil); err != nil {
+		s.Close()
+		return nil, err
+	}
+	return s, nil
+}
+
+// Close frees the memory and the scratch file. It may be called repeatedly.
+func (s *Sorter) Close() { s.records.Close() }
+
+// collect scans the source for the remaining records up to and including the key end, or for all of them if end is nil.
+func (s *Sorter) collect(end []byte) error {
+	s.records.restart()
+	s.window = window{
+		records: s.records,
+		end:     end,
+		// The sample gets 1/16 of the memory, and the collector takes 7/8.
+		sample: sample{maxBytes: s.resources.MemoryBytes / 16, stride: 1},
+	}
+	return s.scan(s.window.add)
+}
+
+// Finish visits the records, and returns the same errors as Sort. It may be called only once.
+func (s *Sorter) Finish(visit Visitor) error {
+	err := s.window.failure
+	if err == nil {
+		err = s.records.Drain(s.pace, visit)
+	}
+	if !errors.Is(err, errScratch) {
+		return err
 	}
 
-	ends, err := s.tryUpTo(end)
+	if scratch := s.resources.Scratch; scratch != nil && !s.warned {
+		s.warned = true
+		logging.Warn(scratch.Logger, "cannot sort all keys of a snapshot or hash on disk: it continues more slowly",
+			"error", err.Error())
+	}
+
+	ends, err := s.window.divide()
 	if err != nil {
 		return err
 	}
 	for _, end := range ends {
-		if err := s.sortUpTo(end); err != nil {
+		if err := s.sortUpTo(end, visit); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// tryUpTo attempts to do the work of sortUpTo with a single scan. It returns no keys if it has succeeded. If the
-// scratch file fails, it returns the end keys of smaller windows, in order, the last of which is end.
-func (s *sorter) tryUpTo(end []byte) (ends [][]byte, err error) {
-	s.buffer.reset(s.MemoryBytes)
-	w := window{
-		sorter: s,
-		end:    end,
-		runs:   runFile{scratch: s.Scratch},
-		// The sample gets 1/16 of the memory, and the buffer or the merge gets 7/8.
-		sample: sample{maxBytes: s.MemoryBytes / 16, stride: 1},
+// sortUpTo visits the remaining records up to and including the key end, or all of them if end is nil.
+func (s *Sorter) sortUpTo(end []byte, visit Visitor) error {
+	if end != nil && bytes.Compare(end, s.records.last) <= 0 {
+		return nil
 	}
-	defer w.runs.close()
-
-	if err := s.scan(w.add); err != nil {
-		return nil, err
+	if err := s.collect(end); err != nil {
+		return err
 	}
-	err = w.finish()
-	if !errors.Is(err, errScratch) {
-		return nil, err
-	}
-
-	if s.Scratch != nil && !s.warned {
-		s.warned = true
-		logging.Warn(s.Scratch.Logger, "cannot sort all keys of a snapshot or hash on disk: it continues more slowly",
-			"error", err.Error())
-	}
-
-	// Divide the window so that each part holds two thirds of the bytes that fit this time. The margin is needed
-	// because the sample is not exact. For example, if 10 of 40 MB fit, there are 40 / (10 * 2/3) + 1 = 7 parts.
-	ends, err = w.sample.divide(int(w.bytes*3/(w.heldBytes*2)) + 1)
-	return append(ends, end), err
+	return s.Finish(visit)
 }
 
-// emit passes the next record to the visitor, after checking its order.
-func (s *sorter) emit(key, value []byte) error {
-	if bytes.Compare(key, s.last) <= 0 {
-		return orderError(key)
-	}
-	s.last = append(s.last[:0], key...)
-	return s.visit(key, value)
-}
-
-func orderError(key []byte) error {
-	return fmt.Errorf("sort: key %.200q is a duplicate or out of order", key)
-}
-
-// window collects the records whose keys are after sorter.last, up to and including end.
+// window collects the records whose keys are after the last visited key, up to and including end.
 type window struct {
-	*sorter
-	end    []byte // nil for no upper bound
-	runs   runFile
-	sample sample
+	records *Collector
+	end     []byte // nil for no upper bound
+	sample  sample
 
 	failure   error // the scratch file's error; after it, the scan only counts and samples
 	bytes     int64 // the size of all records in the window
@@ -131,43 +133,37 @@ type window struct {
 }
 
 func (w *window) add(key, value []byte) {
-	visited := bytes.Compare(key, w.last) <= 0
+	visited := bytes.Compare(key, w.records.last) <= 0
 	leftForLater := w.end != nil && bytes.Compare(key, w.end) > 0
 	if visited || leftForLater {
 		return
 	}
 
-	size := len(key) + len(value)
-	w.bytes += int64(size)
+	w.bytes += int64(len(key) + len(value))
 	w.sample.offer(key)
-
-	if w.failure == nil && !w.buffer.fits(size) {
-		w.failure = w.runs.write(w.buffer.drain)
-	}
-	if w.failure == nil {
-		w.buffer.add(key, value)
-		w.heldBytes = w.bytes
-	}
-}
-
-// finish visits the collected records in sorted order.
-func (w *window) finish() error {
 	if w.failure != nil {
-		return w.failure
-	}
-	if w.runs.empty() {
-		return w.buffer.drain(w.emit)
+		return
 	}
 
-	if err := w.runs.write(w.buffer.drain); err != nil {
-		return err
+	w.failure = w.records.Add(key, value)
+	if w.failure == nil {
+		w.heldBytes = w.bytes
+	} else {
+		w.records.restart() // the disk space is of no use any more
 	}
-	w.buffer = buffer{} // free the memory for the merge
-	return w.runs.mergeAll(w.MemoryBytes/8*7, w.pace, w.emit)
 }
 
-// sample keeps every stride-th key of a scan, and doubles the stride whenever it exceeds maxBytes. Once two keys have
-// been offered, it always holds at least two.
+// divide returns the end keys of smaller windows, in order, the last of which is w.end.
+//
+// Each part holds two thirds of the bytes that fit this time. The margin is needed because the sample is not exact. For
+// example, if 10 of 40 MB fit, there are 40 / (10 * 2/3) + 1 = 7 parts.
+func (w *window) divide() (ends [][]byte, err error) {
+	ends, err = w.sample.divide(int(w.bytes*3/(w.heldBytes*2)) + 1)
+	return append(ends, w.end), err
+}
+
+// sample keeps every stride-th key of a scan, and doubles the stride whenever it exceeds maxBytes or
+// maxSampleKeys. Once two keys have been offered, it always holds at least two.
 type sample struct {
 	maxBytes int
 	stride   int
@@ -177,8 +173,12 @@ type sample struct {
 	bytes   int
 }
 
-// sampleOverhead is the approximate memory that a sampled key takes in addition to its bytes.
-const sampleOverhead = 48
+const (
+	// sampleOverhead is the approximate memory that a sampled key takes in addition to its bytes.
+	sampleOverhead = 48
+	// maxSampleKeys is enough for hundreds of windows. Most sorts need no sample, and should not pay for a large one.
+	maxSampleKeys = 4096
+)
 
 func (s *sample) offer(key []byte) {
 	selected := s.offered%s.stride == 0
@@ -189,7 +189,8 @@ func (s *sample) offer(key []byte) {
 
 	s.keys = append(s.keys, bytes.Clone(key))
 	s.bytes += sampleOverhead + len(key)
-	if s.bytes > s.maxBytes && len(s.keys) > 2 {
+	tooLarge := s.bytes > s.maxBytes || len(s.keys) > maxSampleKeys
+	if tooLarge && len(s.keys) > 2 {
 		s.halve()
 	}
 }
@@ -214,7 +215,7 @@ func (s *sample) divide(parts int) (ends [][]byte, err error) {
 	for part := 1; part < parts; part++ {
 		next := part * len(s.keys) / parts
 		if bytes.Equal(s.keys[next-1], s.keys[next]) { // with a duplicate key, the window might never get smaller
-			return nil, orderError(s.keys[next])
+			return nil, duplicateError(s.keys[next])
 		}
 		ends = append(ends, s.keys[next-1])
 	}
