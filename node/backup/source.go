@@ -210,6 +210,7 @@ func (s StoreSource) Open(ctx context.Context, earlier []int64) (*Snapshot, erro
 	}
 	description, err := Describe(ctx, s.Cluster, view, export, earlier)
 	if err != nil {
+		export.Close()
 		view.Close()
 		return nil, err
 	}

@@ -88,9 +88,15 @@ type restoreTimes struct {
 	command, firstRead float64
 }
 
-// restore restores a copy to a single member, starts that member, and checks its number of keys with the prefix. It
-// then removes the member.
-func (t *clusterTrial) restore(
+// restore is restoreAtOnce after the writes of earlier steps have reached the disk, so that it does not wait for them.
+func (t *clusterTrial) restore(ctx context.Context, saved savedCopy, prefix string, keys int) (restoreTimes, error) {
+	syscall.Sync()
+	return t.restoreAtOnce(ctx, saved, prefix, keys)
+}
+
+// restoreAtOnce restores a copy to a single member, starts that member, and checks its number of keys with the prefix.
+// It then removes the member.
+func (t *clusterTrial) restoreAtOnce(
 	ctx context.Context,
 	saved savedCopy,
 	prefix string,
@@ -119,7 +125,6 @@ func (t *clusterTrial) restore(
 		node = commandLine(t.subject.program, slices.Concat(members.EtcdArgs(m, alone), t.subject.Flags)...)
 	}
 
-	syscall.Sync() // the command must not wait for the writes of earlier steps
 	began := time.Now()
 	if err := runCommand(ctx, command); err != nil {
 		return times, err
@@ -134,7 +139,7 @@ func (t *clusterTrial) restore(
 	return times, nil
 }
 
-// checkRestored starts a member with the command node, checks its number of keys with the prefix, and stops it. served
+// checkRestored starts a member with the command node, checks its number of keys with the prefix, and kills it. served
 // is the time of its first linearizable read.
 func checkRestored(
 	ctx context.Context,
@@ -147,7 +152,7 @@ func checkRestored(
 	if err != nil {
 		return served, err
 	}
-	defer func() { err = errors.Join(err, launch.Stop(time.Second, process)) }()
+	defer func() { err = errors.Join(err, launch.Stop(0, process)) }()
 
 	conn, err := grpc.NewClient(m.Client, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
 	if err != nil {
@@ -161,7 +166,8 @@ func checkRestored(
 		}
 		return nil
 	}
-	err = members.Wait{Attempt: 2 * time.Second, Abort: exited}.Until(ctx, func(ctx context.Context) error {
+	started := members.Wait{Attempt: 2 * time.Second, Interval: 5 * time.Millisecond, Abort: exited}
+	err = started.Until(ctx, func(ctx context.Context) error {
 		conn.ResetConnectBackoff()
 		_, err := currentRevision(ctx, conn)
 		return err

@@ -119,7 +119,8 @@
 //
 // The rows call every RPC except Downgrade, which Raftsman does not support, and MemberPromote, which SUITE=lifecycle
 // measures. A command is compared with the command of etcdctl or etcdutl that does the same job, and its CPU time
-// is only that of the members. A row that fails is reported, and the other rows still run.
+// is only that of the members. A restore lasts until the restored member has served a read. A row that fails is
+// reported, and the other rows still run.
 //
 // # Network volumes
 //
@@ -183,6 +184,7 @@
 //	make bench SUITE=lifecycle           three pairs with 4 GB; needs root and 42 GB of disk
 //	make bench SUITE=lifecycle FLAGS='--gigabytes 10 --system raftsman --pairs 1'
 //	make bench SUITE=lifecycle FLAGS='--gigabytes 0.3 --pairs 1 --parts snapshot,backup,restore'
+//	make bench SUITE=lifecycle FLAGS='--small-keys 5000000 --memory 0 --parts hash,snapshot,backup,restore'
 //	make bench SUITE=lifecycle FLAGS='--system raftsman --pairs 1 --pods --gigabytes 15 --history 15 --memory 2048
 //	    --parts writes,restart,list,member,compaction'           on one line; needs 57 GB of disk
 //
@@ -190,7 +192,8 @@
 // compress. Both clusters keep running, and only the measurements alternate. During each operation except a restore, a
 // client puts 100 values of 1 KiB a second through the leader. The table has the p99 latency of these writes, which
 // counts from their scheduled time and includes retries. --pods uses Pods as values, --history adds updates of random
-// keys to the load, and --rate changes the number of writes. The parts are:
+// keys to the load, and --rate changes the number of writes. --small-keys loads a number of 256-byte values
+// instead. The parts are:
 //
 //	writes      the writes alone, for comparison
 //	hash        HashKV on a follower

@@ -45,7 +45,7 @@ func ReadDigest(ctx context.Context, path, scratch string) (d Digest, err error)
 			return err
 		}
 
-		findNewest := func(tx buckets) error { return f.findNewest(ctx, tx, sortingIn(scratch)) }
+		findNewest := func(tx buckets) error { return f.findNewest(ctx, tx, SortingIn(scratch)) }
 		sum := func(tx buckets) error { return d.read(f, tx) }
 		for _, step := range []func(buckets) error{f.readMeta, f.findHead, findNewest, sum} {
 			if err := step(bucketsOf(ctx, tx)); err != nil {

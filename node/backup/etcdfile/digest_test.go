@@ -23,8 +23,7 @@ func databaseOf(t *testing.T, versions ...kv.KeyValue) string {
 		must(t, err)
 
 		for _, v := range versions {
-			r, err := encodeVersion(nil, v, 0)
-			must(t, err)
+			r := encodeVersion(new([]byte), v, 0)
 			must(t, keys.Put(r.key, r.value))
 		}
 		return nil

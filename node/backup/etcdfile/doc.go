@@ -46,12 +46,12 @@
 //	        the free list (8, all ones: none), number of pages (8), transaction (8), FNV-1a of these fields (8)
 //
 // Pages 0 and 1 are meta pages, which must state the total number of pages before any key is sent. The exact number
-// depends on the order of all keys, which may not fit in memory. A first scan therefore adds up the sizes, and the file
-// gets the number of pages that keys of this size could need in the worst order. The meta pages are followed by the
-// buckets, then zeros, and then the root on the last page. bbolt treats the zeros as free pages. They make up at most
-// 3% of a large file.
+// depends on the order of all keys, which may not fit in memory. The scan of the keys therefore adds up their sizes,
+// and the file gets the number of pages that keys of this size could need in the worst order. The meta pages are
+// followed by the buckets, then zeros, and then the root on the last page. bbolt treats the zeros as free pages. They
+// make up at most 3% of a large file.
 //
-// A second scan sorts the keys by revision (see package extsort). The branches follow all leaves, so the writer keeps
+// The same scan sorts the keys by revision (see package extsort). The branches follow all leaves, so the writer keeps
 // the first key of each leaf in memory, which takes about 0.5 MiB for each GiB of the file.
 //
 // # Reading without a temporary file

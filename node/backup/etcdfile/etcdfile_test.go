@@ -270,7 +270,7 @@ func TestGoldenLeaf(t *testing.T) {
 	const pageNumber = 2 // the first field of the header
 	w := &pageWriter{out: &out, next: pageNumber}
 
-	r, err := encodeVersion(nil, kv.KeyValue{
+	r := encodeVersion(new([]byte), kv.KeyValue{
 		Key:            []byte("k"),
 		Value:          []byte("v"),
 		CreateRevision: 2,
@@ -279,8 +279,7 @@ func TestGoldenLeaf(t *testing.T) {
 		Lease:          7,
 	}, 1)
 
-	must(t, err)
-	_, err = w.writeTree(bucketOf("b", r).each)
+	_, err := w.writeTree(bucketOf("b", r).each)
 	must(t, err)
 	const want = "0200000000000000" + "0200" + "0100" + "00000000" + // header
 		"00000000" + "10000000" + "11000000" + "0e000000" + // element

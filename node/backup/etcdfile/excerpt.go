@@ -81,7 +81,7 @@ func (e *Excerpt) readKeys(tx buckets, wanted func(key []byte) bool) error {
 			delete(current, string(v.Key))
 		}
 		if v.Version > 0 {
-			v.Value = bytes.Clone(v.Value)
+			v = v.Clone()
 			size += sizeOf(v)
 			current[string(v.Key)] = v
 		}

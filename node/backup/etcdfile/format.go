@@ -5,7 +5,6 @@ import (
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
 
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
@@ -37,10 +36,10 @@ const (
 	tombstoneSuffix = 't'
 )
 
-// encodeRevision returns the bbolt key for change number sub within the revision main. The slice has spare capacity for
-// tombstoneSuffix.
-func encodeRevision(main kv.Revision, sub uint64) []byte {
-	b := make([]byte, 0, revisionBytes+1)
+// encodeRevision returns the bbolt key for change number sub within the revision main.
+func encodeRevision(main kv.Revision, sub uint64) []byte { return appendRevision(nil, main, sub) }
+
+func appendRevision(b []byte, main kv.Revision, sub uint64) []byte {
 	b = binary.BigEndian.AppendUint64(b, uint64(main))
 	b = append(b, '_')
 	return binary.BigEndian.AppendUint64(b, sub)
@@ -55,19 +54,6 @@ func decodeRevision(b []byte) (main kv.Revision, deletion, ok bool) {
 
 	main = kv.Revision(binary.BigEndian.Uint64(b))
 	return main, deletion, main >= 0
-}
-
-// encodeVersion returns the bbolt record for a key version, or for a deletion if v.Version is 0. The record's value is
-// appended to buf.
-func encodeVersion(buf []byte, v kv.KeyValue, sub uint64) (record, error) {
-	key := encodeRevision(v.ModRevision, sub)
-	if v.Version == 0 {
-		key = append(key, tombstoneSuffix)
-		v = kv.KeyValue{Key: v.Key}
-	}
-
-	value, err := proto.MarshalOptions{}.MarshalAppend(buf, ToMessage(v))
-	return record{key: key, value: value}, err
 }
 
 // leaseFields returns the fields of etcd's lease message, ordered by field number. Leases are encoded by hand, because

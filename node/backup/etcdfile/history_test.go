@@ -45,8 +45,7 @@ func TestOpenWithHistory(t *testing.T) {
 	base := sample(t, 1, 1)
 	file := edit(t, export(t, base), func(tx *bbolt.Tx) error {
 		for i, event := range history {
-			r, err := encodeVersion(nil, event, uint64(i))
-			must(t, err)
+			r := encodeVersion(new([]byte), event, uint64(i))
 			must(t, tx.Bucket([]byte(bucketKeys)).Put(r.key, r.value))
 		}
 		return tx.DeleteBucket([]byte(bucketLeases))

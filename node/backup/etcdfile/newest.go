@@ -28,8 +28,8 @@ func (s recordSet) add(number int) { s[number/64] |= 1 << (number % 64) }
 
 func (s recordSet) has(number int) bool { return s[number/64]&(1<<(number%64)) != 0 }
 
-// sortingIn returns the resources for sorting a file's keys: the directory dir, and a sixteenth of Go's memory limit.
-func sortingIn(dir string) extsort.Resources {
+// SortingIn returns the resources for sorting a file's keys: the directory dir, and a sixteenth of Go's memory limit.
+func SortingIn(dir string) extsort.Resources {
 	const minBytes, maxBytes = 4 << 20, 64 << 20
 	return extsort.Resources{
 		MemoryBytes: int(min(max(debug.SetMemoryLimit(-1)/16, minBytes), maxBytes)),

@@ -20,8 +20,6 @@ import (
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
 	"go.etcd.io/etcd/api/v3/authpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"raftsman.dev/node/disk/extsort"
@@ -147,7 +145,7 @@ func open(ctx context.Context, path, scratch string, options openOptions) (*File
 		if f.NoChecksum && !options.optionalChecksum {
 			return ErrNoChecksum
 		}
-		return f.read(ctx, path, sortingIn(scratch))
+		return f.read(ctx, path, SortingIn(scratch))
 	})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("snapshot %s: %w", path, err), f.Close())
@@ -283,7 +281,7 @@ func (f *File) read(ctx context.Context, path string, sorting extsort.Resources)
 	versions := func(tx buckets, visit func(kv.KeyValue) error) error {
 		return f.eachCurrent(tx, func(v kv.KeyValue, _ bool) error { return visit(v) })
 	}
-	f.Contents = kv.Contents{Revision: 1, Versions: f.sequence(ctx, versions)}
+	f.Contents = kv.Contents{Revision: 1, Versions: f.sequence(ctx, versions), Interrupted: ctx.Err}
 	f.events = f.sequence(ctx, f.eachEvent)
 	return f.db.View(func(tx *bbolt.Tx) error { return f.readBuckets(ctx, tx, sorting) })
 }
@@ -423,65 +421,17 @@ func decodeAll[M proto.Message, T any](tx buckets, bucket string, message M, con
 }
 
 // eachVersion calls visit for each record in the key bucket, numbered from 1. A deletion has version 0, and a
-// placeholder that only records a revision has no key. visit may keep the key, but the value is only valid during the
-// transaction.
+// placeholder that only records a revision has no key. The key and the value are only valid during the transaction.
 func eachVersion(tx buckets, visit func(number int, v kv.KeyValue) error) error {
 	number := 0
-	message := &mvccpb.KeyValue{}
 	return eachRecord(tx, bucketKeys, func(r record) error {
-		v, ok := decodeVersion(r, message)
+		v, ok := decodeVersion(r)
 		if !ok {
 			return invalidRecord(bucketKeys, r.key)
 		}
 		number++
 		return visit(number, v)
 	})
-}
-
-// decodeVersion is the inverse of encodeVersion and revisionPlaceholder. It reuses message to save an allocation.
-func decodeVersion(r record, message *mvccpb.KeyValue) (v kv.KeyValue, ok bool) {
-	revision, deletion, ok := decodeRevision(r.key)
-	if !ok {
-		return kv.KeyValue{}, false
-	}
-	value, others, ok := cutValue(r.value)
-	if !ok || proto.Unmarshal(others, message) != nil {
-		return kv.KeyValue{}, false
-	}
-	message.Value = value
-
-	// A deletion and a placeholder have only a revision, and a deletion also has a key.
-	if deletion || len(r.value) == 0 {
-		return kv.KeyValue{Key: message.GetKey(), ModRevision: revision}, true
-	}
-	v = FromMessage(message)
-	// etcd accepts puts with an impossible version, which some tools have written. Repair them.
-	if v.Version < 1 {
-		v.Version = 1        // 0 would mean a deletion
-		v.CreateRevision = 0 // eachCurrent replaces a missing create revision
-	}
-	return v, v.ModRevision == revision
-}
-
-// cutValue splits an encoded mvccpb.KeyValue into its value and its other fields. It avoids copying the value, which
-// only the last pass over a file needs.
-func cutValue(encoded []byte) (value, others []byte, ok bool) {
-	others = make([]byte, 0, 128)
-	for len(encoded) > 0 {
-		number, kind, n := protowire.ConsumeField(encoded)
-		if n < 0 {
-			return nil, nil, false
-		}
-
-		if number == valueField && kind == protowire.BytesType {
-			_, _, tagBytes := protowire.ConsumeTag(encoded)
-			value, _ = protowire.ConsumeBytes(encoded[tagBytes:])
-		} else {
-			others = append(others, encoded[:n]...)
-		}
-		encoded = encoded[n:]
-	}
-	return value, others, true
 }
 
 // findHead sets f.Head to the file's latest revision, and counts the records and the unsupported entries. Without the
@@ -585,14 +535,14 @@ func (f *File) sequence(
 	})
 }
 
-// sequence converts the callback-style function each into an iterator. It copies each value, so that the caller may
-// keep it.
+// sequence converts the callback-style function each into an iterator. It copies each key and value, so that the
+// caller may keep them.
 func sequence(each func(visit func(kv.KeyValue) error) error) iter.Seq2[kv.KeyValue, error] {
 	return func(yield func(kv.KeyValue, error) bool) {
 		stopped := errors.New("stopped")
 		visit := func(v kv.KeyValue) error {
 			err := catchDamage(func() error {
-				v.Value = bytes.Clone(v.Value)
+				v = v.Retain()
 				return nil
 			})
 			if err != nil {

@@ -12,8 +12,6 @@ import (
 	"io"
 	"slices"
 
-	"go.etcd.io/etcd/api/v3/mvccpb"
-
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/limit"
 )
@@ -207,9 +205,8 @@ func (s *scanner) readRest(visit func(kv.KeyValue) error) error {
 // readKeys calls visit for each key version in the next bucket.
 func (s *scanner) readKeys(visit func(kv.KeyValue) error) error {
 	f := s.file
-	message := &mvccpb.KeyValue{}
 	return s.pages.readBucket(bucketKeys, func(r record) error {
-		v, ok := decodeVersion(r, message)
+		v, ok := decodeVersion(r)
 		switch {
 		case !ok:
 			return invalidRecord(bucketKeys, r.key)

@@ -58,8 +58,7 @@ func storedUser(t *testing.T, name, hash string, roles ...string) stored {
 }
 
 func storedVersion(t *testing.T, v kv.KeyValue) stored {
-	r, err := encodeVersion(nil, v, 0)
-	must(t, err)
+	r := encodeVersion(new([]byte), v, 0)
 	return stored{bucketKeys, r}
 }
 

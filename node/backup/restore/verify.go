@@ -14,7 +14,6 @@ import (
 	"raftsman.dev/node/backup/etcdfile"
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/newcluster"
-	"raftsman.dev/node/disk/extsort"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -197,11 +196,11 @@ func checkKeysSum(ctx context.Context, store *kv.Store, want string) error {
 	view := store.View()
 	defer view.Close()
 
-	restored, err := etcdfile.NewExport(view, extsort.Resources{}, func(int) error { return ctx.Err() })
+	restored, err := etcdfile.SumKeys(ctx, view)
 	if err != nil {
 		return err
 	}
-	if sum := restored.KeysSum().String(); sum != want {
+	if sum := restored.String(); sum != want {
 		return fmt.Errorf("%w: they have the checksum %s, but the member had %s", errKeysDiffer, sum, want)
 	}
 	return nil

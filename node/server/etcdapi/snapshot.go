@@ -72,6 +72,7 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, out pb.Maintenance_S
 	if err != nil {
 		return err
 	}
+	defer export.Close()
 
 	stream := &snapshotStream{
 		out:       out,

@@ -119,7 +119,7 @@ type DB interface {
 	NewSnapshot() Snapshot
 	// NewBatch starts a batch of about the given number of bytes.
 	NewBatch(size int) Batch
-	// NewLoader starts a bulk load into an empty generation.
+	// NewLoader starts a bulk load.
 	NewLoader() Loader
 	// Flush makes everything that has been committed durable.
 	Flush() error
@@ -147,7 +147,7 @@ type DB interface {
 	Close() error
 }
 
-// Loader loads many rows into an empty generation, to which nothing else is committed.
+// Loader loads many rows into a generation that has no rows of their kinds. Nothing else is committed meanwhile.
 type Loader interface {
 	// Set adds the next row; keys must ascend. The caller may reuse the arguments afterwards.
 	Set(key, value []byte) error

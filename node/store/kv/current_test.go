@@ -52,9 +52,9 @@ func scatteredView(t *testing.T, newest kv.Revision) *kv.View {
 	return view
 }
 
-// CurrentByRevision scans a store that is many times larger than its sort memory only once. It needs more scans only if
+// EachByRevision scans a store that is many times larger than its sort memory only once. It needs more scans only if
 // there is no disk space for the external sort.
-func TestCurrentByRevisionScansOnce(t *testing.T) {
+func TestEachByRevisionScansOnce(t *testing.T) {
 	const keys = 5000
 	view := scatteredView(t, keys)
 
@@ -65,7 +65,7 @@ func TestCurrentByRevisionScansOnce(t *testing.T) {
 			scratch.Reserve = func(volumeBytes int64) int64 { return volumeBytes }
 		}
 
-		// CurrentByRevision calls pace for each key that it scans, so the number of calls reveals the number of scans.
+		// EachByRevision calls pace for each key that it scans, so the number of calls reveals the number of scans.
 		steps := 0
 		pace := func() error {
 			steps++
@@ -74,7 +74,7 @@ func TestCurrentByRevisionScansOnce(t *testing.T) {
 
 		var at kv.Revision
 		sorting := extsort.Resources{MemoryBytes: 128 << 10, Scratch: scratch}
-		err := view.CurrentByRevision(sorting, pace, func(got kv.KeyValue) error {
+		err := view.EachByRevision(view.Current, sorting, pace, func(got kv.KeyValue) error {
 			at++
 			want := scatteredVersion(at)
 			if got.ModRevision != at || !bytes.Equal(got.Key, want.Key) || !bytes.Equal(got.Value, want.Value) {
@@ -84,7 +84,7 @@ func TestCurrentByRevisionScansOnce(t *testing.T) {
 		})
 
 		if err != nil {
-			t.Errorf("full disk: %v: CurrentByRevision: %v", full, err)
+			t.Errorf("full disk: %v: EachByRevision: %v", full, err)
 		}
 		if at != keys {
 			t.Errorf("full disk: %v: got %d versions, want %d", full, at, keys)

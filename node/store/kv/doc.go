@@ -63,7 +63,7 @@
 //
 // # Backups
 //
-// View.CurrentByRevision reads the current keys without their history, in revision order. Store.Load writes such a
+// View.SortByRevision reads the current keys without their history, in revision order. Store.Load writes such a
 // state into an empty store. Each version keeps its original revision, and the history begins at the state's revision,
 // as it would after a compaction and GC. The Loader then replays later events, from a backup archive or from a running
 // etcd.

@@ -6,7 +6,7 @@ import (
 )
 
 // Every way of reading many values at once returns each key's newest value: a range that reads in parallel, and
-// CurrentByRevision with plenty or little memory. The values are inline, compressed or incompressible, and their
+// EachByRevision with plenty or little memory. The values are inline, compressed or incompressible, and their
 // revision order differs from the key order.
 func TestBulkReadsReturnNewestValues(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, g testEngine) {

@@ -45,8 +45,9 @@ func contentsOf(t *testing.T, s *Store, sortBytes int) (Contents, []KeyValue) {
 
 	var all []KeyValue
 	c := Contents{Revision: v.Revision(), Auth: s.Auth()}
+	sorting := extsort.Resources{MemoryBytes: sortBytes}
 	err := errors.Join(
-		v.CurrentByRevision(extsort.Resources{MemoryBytes: sortBytes}, t.Context().Err, func(kv KeyValue) error {
+		v.EachByRevision(v.Current, sorting, t.Context().Err, func(kv KeyValue) error {
 			all = append(all, kv.Clone())
 			return nil
 		}),
@@ -60,7 +61,7 @@ func contentsOf(t *testing.T, s *Store, sortBytes int) (Contents, []KeyValue) {
 	return c, all
 }
 
-// current returns the versions that View.CurrentByRevision must yield, by revision and key: the live keys, and the
+// current returns the versions that View.EachByRevision must yield, by revision and key: the live keys, and the
 // deletions of the newest revision, at which a watcher may still start.
 func (m *model) current() (all []KeyValue) {
 	for _, kv := range m.states[m.revision] {
@@ -79,7 +80,7 @@ func (m *model) current() (all []KeyValue) {
 	return all
 }
 
-// After random commands, CurrentByRevision matches the reference model for any amount of sort memory. A store that is
+// After random commands, EachByRevision matches the reference model for any amount of sort memory. A store that is
 // restored from these versions has the same versions, which stay readable after further writes and GC.
 func TestRestore(t *testing.T) { onEachEngine(t, testRestore) }
 
@@ -235,11 +236,12 @@ func TestRestoreRejectsInvalidContents(t *testing.T) {
 	}
 
 	for name, all := range map[string][]KeyValue{
-		"no key":                 {version("", 2, 2, 0)},
-		"a future revision":      {version("a", 2, 10, 0)},
-		"descending revisions":   {version("a", 3, 3, 0), version("b", 2, 2, 0)},
-		"created after modified": {version("a", 3, 2, 0)},
-		"a missing lease":        {version("a", 2, 2, 7)},
+		"no key":                  {version("", 2, 2, 0)},
+		"a future revision":       {version("a", 2, 10, 0)},
+		"descending revisions":    {version("a", 3, 3, 0), version("b", 2, 2, 0)},
+		"created after modified":  {version("a", 3, 2, 0)},
+		"a missing lease":         {version("a", 2, 2, 7)},
+		"a key with two versions": {version("a", 2, 2, 0), version("b", 2, 2, 0), version("a", 2, 3, 0)},
 	} {
 		s := mustOpen(t, "s", smallOptions(vfs.NewMem()))
 		err := restore(s, Contents{Revision: 9, Auth: auth.New(), Versions: versions(all...)})

@@ -100,12 +100,13 @@ func TestMissingValueIsCorruption(t *testing.T) {
 		_, one := s.Read(t.Context(), get("a"))
 		_, all := s.Read(t.Context(), readAllKeys())
 		_, _, hash := s.Hash(t.Context())
+		backup := v.EachByRevision(v.Current, extsort.Resources{}, t.Context().Err, func(KeyValue) error { return nil })
 		for how, err := range map[string]error{
 			"a key":   one,
 			"a range": all,
 			"events":  v.StoredEvents(0, func(Event) bool { return true }),
 			"hash":    hash,
-			"backup":  v.CurrentByRevision(extsort.Resources{}, t.Context().Err, func(KeyValue) error { return nil }),
+			"backup":  backup,
 		} {
 			if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), `"a" of revision 2`) {
 				t.Errorf("%s: got %v, want ErrCorrupt with the key and its revision", how, err)

@@ -19,6 +19,7 @@
 //	count.go, count_past.go   the number of keys in a range, now and at an earlier revision
 //	gc.go                     garbage collection (GC) of compacted history
 //	current.go, versions.go   full scans, for backups, hashes and the usage report
+//	revision_order.go         the keys in revision order, for backups; bulk_load.go sorts them back for a restore
 //	invariants.go             checks of the invariants in gc.go, partial.go, region.go and range_cache.go
 //
 // # Versions and GC

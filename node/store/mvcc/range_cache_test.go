@@ -286,9 +286,9 @@ func TestChecksBypassTheCache(t *testing.T) {
 	sorting := extsort.Resources{MemoryBytes: 1 << 20}
 	unpaced := func() error { return nil }
 	for name, err := range map[string]error{
-		"CheckValues":       v.CheckValues(v.Current, sorting),
-		"CurrentFrom":       v.CurrentFrom(nil, func(KeyValue) bool { return true }),
-		"CurrentByRevision": v.CurrentByRevision(sorting, unpaced, func(KeyValue) error { return nil }),
+		"CheckValues":    v.CheckValues(v.Current, sorting),
+		"CurrentFrom":    v.CurrentFrom(nil, func(KeyValue) bool { return true }),
+		"EachByRevision": v.EachByRevision(v.Current, sorting, unpaced, func(KeyValue) error { return nil }),
 	} {
 		if !errors.Is(err, engine.ErrCorrupt) {
 			t.Errorf("%s: error = %v, want %v", name, err, engine.ErrCorrupt)
