@@ -217,7 +217,7 @@ func (in *Importer) closeStore() error {
 	return err
 }
 
-// Load calls kv.Store.Load. Calling it again starts over with a new Store, for example after the first source has
+// Load calls kv.Store.LoadWith. Calling it again starts over with a new Store, for example after the first source has
 // turned out to be damaged.
 func (in *Importer) Load(c kv.Contents) (err error) {
 	if in.used {
@@ -227,7 +227,7 @@ func (in *Importer) Load(c kv.Contents) (err error) {
 	}
 
 	in.used = true
-	in.Loader, err = in.Store.Load(c, appliedAt(in.start))
+	in.Loader, err = in.Store.LoadWith(c, appliedAt(in.start), in.volume.sorting(in.Scratch))
 	return err
 }
 

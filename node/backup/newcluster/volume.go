@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"raftsman.dev/node/backup/etcdfile"
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/replication/storage"
 	"raftsman.dev/node/replication/storage/ondisk"
@@ -104,6 +105,21 @@ func openVolume(t Target, storeDir string, stuck chan<- error) (*volume, error) 
 func (v *volume) close() error {
 	v.stop(nil)
 	return v.store.Close()
+}
+
+// sorting returns the resources with which a load sorts its keys in the directory dir.
+func (v *volume) sorting(dir string) kv.Sorting {
+	resources := etcdfile.SortingIn(dir)
+	// The load ends the sort before the volume is low on space, so the scratch file needs no reserve of its own.
+	resources.Scratch.Reserve = func(int64) int64 { return 0 }
+	return kv.Sorting{Resources: resources, HasRoom: v.hasRoom}
+}
+
+// hasRoom reports whether the volume would not be low on space after the given number of bytes, the pending flush and
+// the pending compaction have been written. It returns false if the measurement fails, which makeRoom then reports.
+func (v *volume) hasRoom(bytes int64) bool {
+	_, err := v.space.Measure()
+	return err == nil && v.space.Free()-bytes-v.store.Unflushed()-v.store.Unmerged() >= v.space.LowBound()
 }
 
 // isLow reports whether a member would have rejected more data at the last measurement.

@@ -236,10 +236,11 @@ func loadContents(ctx context.Context, into KeyLoader, c kv.Contents, observe fu
 	c.Versions = func(yield func(kv.KeyValue, error) bool) {
 		for v, err := range versions {
 			observe(v)
-			if !yield(v, errors.Join(err, ctx.Err())) {
+			if !yield(v, cmp.Or(err, ctx.Err())) {
 				return
 			}
 		}
 	}
+	c.Interrupted = ctx.Err
 	return into.Load(c)
 }

@@ -47,7 +47,7 @@ type Request struct {
 	// no write followed the restored state.
 	KeepRevision bool
 	// Scratch is the directory to which File is downloaded if etcd wrote it. It defaults to the data directory. No
-	// other restore needs temporary files.
+	// other restore downloads to a file.
 	Scratch string
 
 	// member is the ID of the new member, if it is known.

@@ -7,6 +7,7 @@ import (
 	"iter"
 	"slices"
 
+	"raftsman.dev/node/disk/extsort"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/mvcc"
@@ -19,9 +20,11 @@ type Contents struct {
 	Auth     *auth.State
 	// Leases have distinct IDs. Their field Granted is ignored.
 	Leases []Lease
-	// Versions yields the same as View.CurrentByRevision: each key at most once, ordered by modification revision. The
-	// store takes ownership of the versions.
+	// Versions yields the versions of View.Current with their values: each key at most once, ordered by modification
+	// revision. The store takes ownership of the versions.
 	Versions iter.Seq2[KeyValue, error]
+	// Interrupted, if not nil, is called regularly while Load works without reading Versions. An error ends the load.
+	Interrupted func() error
 }
 
 // Loader fills an empty store from a backup or from etcd. It writes the source's state and then its later events at
@@ -72,6 +75,11 @@ const loadPurgeEvents = 1 << 12
 // the log. Users and leases are written later, by Finish. Load returns the first error of c.Versions, ErrMalformed for
 // an invalid version, ErrClosed, or an error if the store is not empty.
 func (s *Store) Load(c Contents, at Applied) (*Loader, error) {
+	return s.LoadWith(c, at, Sorting{Resources: extsort.Resources{MemoryBytes: defaultSortBytes}})
+}
+
+// LoadWith is like Load, but sorts the keys with the given resources, which is much faster for a large state.
+func (s *Store) LoadWith(c Contents, at Applied, sorting Sorting) (*Loader, error) {
 	if s.gen == nil {
 		return nil, ErrClosed
 	}
@@ -89,21 +97,42 @@ func (s *Store) Load(c Contents, at Applied) (*Loader, error) {
 	l.b.begin()
 	l.b.meta.Applied = at
 	l.b.meta.version = s.opts.Versions.Highest // a new cluster needs no rollback to an older release
-	if err := l.writeVersions(c); err != nil {
+	if err := l.writeVersions(c, sorting); err != nil {
 		l.Close()
 		return nil, err
 	}
 	return l, nil
 }
 
-func (l *Loader) writeVersions(c Contents) error {
+// writeVersions writes the first versions with a bulk load, and the others in batches (see bulk_load.go).
+func (l *Loader) writeVersions(c Contents, sorting Sorting) error {
+	bulk := bulkLoad{BulkLoad: l.b.keys.BeginBulkLoad(sorting.Resources), loader: l, sorting: sorting}
+	defer bulk.Close()
+
 	for kv, err := range c.Versions {
 		if err != nil {
+			return err
+		}
+		if err := l.b.checkLoaded(&kv, c.Revision); err != nil {
+			return err
+		}
+
+		if bulk.takes(&kv, c.Revision) {
+			if err := bulk.add(kv); err != nil {
+				return err
+			}
+			continue
+		}
+
+		if err := bulk.finish(c.Interrupted); err != nil {
 			return err
 		}
 		if err := l.writeVersion(kv, c.Revision); err != nil {
 			return err
 		}
+	}
+	if err := bulk.finish(c.Interrupted); err != nil {
+		return err
 	}
 
 	l.b.meta.Revision = c.Revision
@@ -114,16 +143,13 @@ func (l *Loader) writeVersions(c Contents) error {
 // Close discards all uncommitted writes.
 func (l *Loader) Close() { l.b.end() }
 
-// writeVersion writes kv as the only version of its key. newest is the revision of the loaded state.
+// writeVersion writes kv, which has passed checkLoaded, as the only version of its key. newest is the revision of the
+// loaded state.
 //
 // Memory must be bounded for any input, because a forged backup is detected only by the checksum at its end. The switch
 // below frees memory in one of three ways.
 func (l *Loader) writeVersion(kv KeyValue, newest Revision) error {
 	b := l.b
-	if err := b.checkLoaded(&kv, newest); err != nil {
-		return err
-	}
-
 	beginsRevision := kv.ModRevision > b.meta.Revision
 	var err error
 	switch {
@@ -161,14 +187,20 @@ func (b *batch) writeLoaded(kv KeyValue, newest Revision) {
 	b.keys.Separate(&kv, nil)
 	b.meta.hashKey(&b.buf, &kv)
 
-	// Only two kinds of events are needed: a watcher may start at the newest revision, and garbage collection (GC)
-	// finds deletions through their events. The other events would contain copies of all small values, and double the
-	// store's size until GC had purged them.
-	if kv.ModRevision == newest || kv.Version == 0 {
+	if needsEvent(&kv, newest) {
 		b.keys.Write(kv, mvcc.Meta{})
 	} else {
 		b.keys.WriteWithoutHistory(kv, mvcc.Meta{})
 	}
+}
+
+// needsEvent reports whether a version of a loaded state at the revision newest must be in the history.
+//
+// Only two kinds of events are needed: a watcher may start at the newest revision, and garbage collection (GC) finds
+// deletions through their events. The other events would contain copies of all small values, and double the store's
+// size until GC had purged them.
+func needsEvent(kv *KeyValue, newest Revision) bool {
+	return kv.ModRevision == newest || kv.Version == 0
 }
 
 // storable reports whether kv is a valid version or deletion.

@@ -22,8 +22,7 @@ const (
 	lowestLevel = 6
 )
 
-// loader bulk-loads rows in key order into an empty database. It writes tables to a directory next to the database,
-// which then ingests them.
+// loader bulk-loads rows in key order. It writes tables to a directory next to the database, which then ingests them.
 //
 // The store's directory can hold several numbered Pebble databases, called generations, of which only one is in use. If
 // the load is interrupted, the next start removes the table directory along with the unused generations.
@@ -137,8 +136,10 @@ func (l *loader) ingest() error {
 	if err := l.db.Ingest(context.Background(), l.paths); err != nil {
 		return err
 	}
-	l.db.values.set.Store(newFileSet(l.values.files))
-	l.values.files = nil
+	if len(l.values.files) > 0 { // a load without value rows keeps the files that batches have written
+		l.db.values.set.Store(newFileSet(l.values.files))
+		l.values.files = nil
+	}
 	l.db.sizes.measure() // Size must never fall back to the size of the empty database
 	return nil
 }
