@@ -18,12 +18,11 @@ func commandRows() []broadRow {
 		r.setUp = each(first)
 		return r
 	}
+	restore := func(name string, ours ...string) broadRow {
+		return broadRow{name: "command " + name, clients: 1, data: smallValues, do: restoreAndRead(ours...)}
+	}
 
-	const (
-		member  = " --data-dir=$NEW --name=a --initial-advertise-peer-urls=$PEER"
-		save    = "etcdctl snapshot save $SAVED --endpoints=$URL"
-		restore = "etcdutl snapshot restore $SAVED --data-dir=$NEW"
-	)
+	const save = "etcdctl snapshot save $SAVED --endpoints=$URL"
 	backUp := runLine("raftsman backup create --to=$SAVED --endpoints=$URL", save)
 	saveSnapshot := runLine(save, save)
 	same := func(name string, data corpus, args string) broadRow {
@@ -38,21 +37,43 @@ func commandRows() []broadRow {
 		// etcd has no such command, so its users add up a list.
 		row("usage", largeValues, "raftsman usage --endpoints=$URL --prefix="+largeValues.prefix,
 			"etcdctl get --endpoints=$URL --write-out=json --prefix "+largeValues.prefix),
-		row("backup create", largeValues, "raftsman backup create --to=$NEW --endpoints=$URL",
+		row("backup create", smallValues, "raftsman backup create --to=$NEW --endpoints=$URL",
 			"etcdctl snapshot save $NEW --endpoints=$URL"),
-		after(backUp, row("backup verify", largeValues, "raftsman backup verify --from=$SAVED", restore)),
-		after(backUp, row("restore", largeValues, "raftsman restore --from=$SAVED"+member, restore)),
-		after(saveSnapshot, row("snapshot import", largeValues, "raftsman snapshot import $SAVED"+member, restore)),
+		after(backUp, row("backup verify", smallValues, "raftsman backup verify --from=$SAVED",
+			"etcdutl snapshot restore $SAVED --data-dir=$NEW")),
+		after(backUp, restore("restore, until the first read", "restore", "--from")),
+		after(saveSnapshot, restore("snapshot import, until the first read", "snapshot", "import")),
 		same("put", corpus{}, "put command value"),
 		same("del", corpus{}, "del command"),
 	}
+}
+
+// restoreAndRead restores the session's saved copy to a single member, starts the member, and reads from it. The start
+// counts because etcd builds its index then, whereas Raftsman builds its store during the restore. ours are Raftsman's
+// arguments before the path of the copy.
+func restoreAndRead(ours ...string) step {
+	return func(ctx context.Context, s *session) error {
+		c := s.cluster
+		t := clusterTrial{settings: &c.settings.options, subject: c.system}
+		command := commandLine(c.program, ours...)
+		if t.isEtcd() {
+			command = commandLine(c.settings.etcdutl, "snapshot", "restore")
+		}
+
+		_, err := t.restoreAtOnce(ctx, savedCopy{restore: append(command, s.savedPath())}, s.data.prefix, s.data.keys)
+		return err
+	}
+}
+
+// savedPath returns a path that stays the same during the session's row.
+func (s *session) savedPath() string {
+	return filepath.Join(s.cluster.Dir, strings.ReplaceAll(s.name, "/", "-"))
 }
 
 // runLine runs the command line for the session's system. It replaces the name of the program by its path, and also
 // these variables:
 //
 //	$URL, $URLS  the client URL of one member, and those of all members
-//	$PEER        a peer URL that is not in use
 //	$KEY         a random key of the corpus
 //	$NEW         a path that does not exist, and that is removed after the command
 //	$SAVED       a path that stays the same during the row
@@ -76,9 +97,8 @@ func runLine(ours, theirs string) step {
 		variables := map[string]string{
 			"URL":   c.URLs()[0],
 			"URLS":  strings.Join(c.URLs(), ","),
-			"PEER":  "http://" + c.UnusedAddress(),
 			"NEW":   filepath.Join(c.Dir, "new"),
-			"SAVED": filepath.Join(c.Dir, strings.ReplaceAll(s.name, "/", "-")),
+			"SAVED": s.savedPath(),
 		}
 		if len(s.keys) > 0 {
 			variables["KEY"] = string(s.randomKey())

@@ -24,8 +24,10 @@ type lifecycleOptions struct {
 	saveDir   string
 	// history is the size of the updates that follow the load, in gigabytes.
 	history float64
-	// pods generates the values. It is nil for random values of objectBytes.
+	// pods generates the values. It is nil for random values.
 	pods *kubeobjects.Kind
+	// smallKeys, unless it is 0, is the number of keys. Their values then have valueBytes instead of objectBytes.
+	smallKeys int
 	// backgroundRate is the number of writes per second during an operation.
 	backgroundRate int
 }
@@ -50,6 +52,7 @@ func parseLifecycle(args []string) (*lifecycleOptions, error) {
 	f.Float64Var(&o.history, "history", 0,
 		"gigabytes of updates after the load; the part compaction then removes them instead of half of the keys")
 	pods := f.Bool("pods", false, "use Pods as values, which compress, instead of 10 KB of random bytes")
+	f.IntVar(&o.smallKeys, "small-keys", 0, "load this many keys with values of 256 bytes, instead of --gigabytes")
 	f.IntVar(&o.backgroundRate, "rate", 100, "writes of 1 KiB a second during each operation")
 	f.Int64Var(&o.mebibytes, "memory", 1024,
 		"memory limit of each Raftsman member in MiB; 0 for none, which does not need root")
@@ -72,13 +75,20 @@ func parseLifecycle(args []string) (*lifecycleOptions, error) {
 		o.pods = kubeobjects.Pods()
 	}
 	o.keys = keys(o.valuesIn(o.gigabytes))
+	if o.smallKeys > 0 {
+		o.keys = keys(o.smallKeys)
+		o.gigabytes = float64(o.smallKeys) * valueBytes / 1e9
+	}
 	return o, o.check()
 }
 
 // meanValueBytes returns the average size of a value before compression.
 func (o *lifecycleOptions) meanValueBytes() int {
-	if o.pods != nil {
+	switch {
+	case o.pods != nil:
 		return podBytes
+	case o.smallKeys > 0:
+		return valueBytes
 	}
 	return objectBytes
 }
@@ -108,7 +118,9 @@ func (o *lifecycleOptions) check() error {
 		return errors.New("--profiles needs --system raftsman")
 	case o.takes("restore") && !o.takes("snapshot") && !o.takes("backup"):
 		return errors.New("the part restore needs something to restore: add the part snapshot or backup")
-	case o.gigabytes < 0.1:
+	case o.smallKeys != 0 && (o.smallKeys < keysPerDelete || o.pods != nil):
+		return fmt.Errorf("--small-keys must be at least %d, and cannot be used with --pods", keysPerDelete)
+	case o.smallKeys == 0 && o.gigabytes < 0.1:
 		return errors.New("--gigabytes must be at least 0.1")
 	case o.pairs < 1 || o.measured <= 0 || o.backgroundRate < 1:
 		return errors.New("--pairs, --measure and --rate must be positive")
@@ -126,6 +138,8 @@ func (o *lifecycleOptions) diskBytes(systems []system) float64 {
 	for _, s := range systems {
 		store := 1.02 * o.totalGigabytes() * 1e9
 		switch {
+		case o.smallKeys > 0:
+			store *= 2.5 // keys and metadata count too, and Raftsman's history has a copy of each small value
 		case s.Name == "etcd":
 			store *= 1.3 // a value takes whole pages of 4 KiB, and the log is longer
 		case o.pods != nil:
@@ -176,8 +190,8 @@ func lifecycle(ctx context.Context, args []string) (err error) {
 	err = errors.Join(err, context.Cause(ctx))
 
 	// If a run fails, the results up to then are still reported.
-	fmt.Printf("\n%v; %d pairs, %d keys of %d KB, %v GB of history, %d writes/s, TLS; --memory %d\n\n",
-		host, o.pairs, o.keys, o.meanValueBytes()/1000, o.history, o.backgroundRate, o.mebibytes)
+	fmt.Printf("\n%v; %d pairs, %d keys of %d bytes, %v GB of history, %d writes/s, TLS; --memory %d\n\n",
+		host, o.pairs, o.keys, o.meanValueBytes(), o.history, o.backgroundRate, o.mebibytes)
 	table := compare(results["raftsman"], results["etcd"], o.system == "both")
 	err = errors.Join(err, printTable(os.Stdout, "etcd", table))
 	fmt.Printf("\n%s\n", verdicts(table))

@@ -26,9 +26,10 @@ const (
 	// small because etcd's snapshot includes their history, and would otherwise grow from pair to pair.
 	backgroundBytes = kibibyte
 	backgroundKeys  = 1000
-	// keysPerLoad is the number of keys in a transaction of the load. It is small because etcd keeps a fixed number of
-	// log entries in memory and on disk, whatever their size.
-	keysPerLoad = 4
+	// keysPerLoad is the number of large values in a transaction of the load. It is small because etcd keeps a fixed
+	// number of log entries in memory and on disk, whatever their size. smallKeysPerLoad is etcd's limit.
+	keysPerLoad      = 4
+	smallKeysPerLoad = 128
 	// keysPerDelete is the number of keys that one request deletes.
 	keysPerDelete = 1000
 	// releasedShare is the share of the obsolete bytes whose release ends the part compaction.
@@ -104,18 +105,23 @@ func (t *lifecycleTrial) load(ctx context.Context) error {
 // loadOrder yields the key numbers for each transaction of the load: first all keys in random order, and then random
 // keys for the history. The obsolete values thus lie between the live ones, so a compaction cannot drop whole files.
 func (t *lifecycleTrial) loadOrder() iter.Seq[[]int] {
+	each := keysPerLoad
+	if t.smallKeys > 0 {
+		each = smallKeysPerLoad
+	}
+
 	return func(yield func([]int) bool) {
 		random := rand.New(rand.NewPCG(0, 0))
 		order := random.Perm(int(t.keys))
-		for chunk := range slices.Chunk(order, keysPerLoad) {
+		for chunk := range slices.Chunk(order, each) {
 			if !yield(chunk) {
 				return
 			}
 		}
 
-		for range t.valuesIn(t.history) / keysPerLoad {
-			first := random.IntN(len(order) - keysPerLoad + 1)
-			if !yield(order[first:][:keysPerLoad]) {
+		for range t.valuesIn(t.history) / each {
+			first := random.IntN(len(order) - each + 1)
+			if !yield(order[first:][:each]) {
 				return
 			}
 		}
@@ -126,7 +132,7 @@ func (t *lifecycleTrial) loadOrder() iter.Seq[[]int] {
 func (t *lifecycleTrial) putsOf(numbers []int) (puts []*pb.RequestOp) {
 	for _, i := range numbers {
 		if t.pods == nil {
-			puts = append(puts, randomPut(t.keys.key(i), objectBytes))
+			puts = append(puts, randomPut(t.keys.key(i), t.meanValueBytes()))
 			continue
 		}
 
@@ -367,9 +373,14 @@ func (t *lifecycleTrial) saveAndRestore(
 	if err != nil {
 		return err
 	}
+
+	firstReadBar := atMost(1.3)
+	if t.smallKeys > 0 { // etcd needs time to build its index, and not only to copy its file
+		firstReadBar = atMost(1)
+	}
 	for _, r := range rows {
 		t.record(figure{r.restore, "command", "s", 2, bar{}}, times.command)
-		t.record(figure{r.restore, "first read after", "s", 2, atMost(1.3)}, times.firstRead)
+		t.record(figure{r.restore, "first read after", "s", 2, firstReadBar}, times.firstRead)
 	}
 	return nil
 }
