@@ -63,7 +63,8 @@
 //   - A leader commits by counting copies only for entries of its own term (maybeCommit).
 //   - A follower commits only entries that are known to match the leader's log (handleAppend, heartbeat).
 //   - An entry is applied only when it is committed and durable on this member (applyLimit, in repair.go).
-//   - A read is granted only after a quorum has answered a heartbeat that was sent after the request (startReadRound).
+//   - A read is granted only after a quorum was in the leader's term after the read began (startReadRound,
+//     confirmsItself).
 //   - Voters change only through a joint membership, one change at a time (ChangeMembership, planChange).
 //
 // No invariant depends on timing (§3.9). Timeouts and size limits affect only availability, speed and memory. Where a

@@ -504,7 +504,7 @@ func peerTable() []tableRow {
 		{"ForwardRefused", "same", inAllRoles("refuses to clients")},
 		{"ForwardRefused", "higher", inAllRoles("refuses to clients")},
 		{"ReadRequest", "lower", [4]string{"answers", "answers", "answers", "sends Heartbeat"}},
-		{"ReadRequest", "same", [4]string{"answers", "answers", "answers", "sends Heartbeat"}},
+		{"ReadRequest", "same", inAllRoles("answers")},
 		{"ReadRequest", "higher", inAllRoles("answers")},
 		{"ReadReply", "lower", [4]string{"grants reads", "ignored", "ignored", "ignored"}},
 		{"ReadReply", "same", [4]string{"grants reads", "ignored", "ignored", "ignored"}},

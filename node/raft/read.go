@@ -47,7 +47,33 @@ func (c *Core) handleReadRequest(m Message, req ReadRequest) {
 		c.send(m.From, ReadReply{Ref: req.Ref, Reason: RefusedNoLeader})
 		return
 	}
-	c.newReads = append(c.newReads, pendingRead{from: m.From, incarnation: m.FromIncarnation, ref: req.Ref})
+
+	read := pendingRead{from: m.From, incarnation: m.FromIncarnation, ref: req.Ref}
+	if c.confirmsItself(m) {
+		c.answerRead(read, c.commit, NotRefused)
+		return
+	}
+	c.newReads = append(c.newReads, read)
+}
+
+// confirmsItself reports whether a ReadRequest can be granted without a round of heartbeats.
+//
+// A follower sends the request after its reads have begun, so the request proves the same as a reply to a round: the
+// follower had not left the leader's term by then. With three voters, these two members are a quorum, and a read on a
+// follower takes two messages and one round trip instead of six messages and two round trips.
+//
+// As in startReadRound, the leader must first know the true commit index.
+func (c *Core) confirmsItself(request Message) bool {
+	if request.Term != c.hard.Term || c.commit < c.noop {
+		return false
+	}
+
+	return quorum.Reached(c.voters, func(id MemberID) quorum.Outcome {
+		if id == c.cfg.ID || id == request.From {
+			return quorum.Won
+		}
+		return quorum.Pending
+	}) == quorum.Won
 }
 
 // startReadRound starts one round for all reads since the last Take. Reads wait until the leader's no-op is committed,

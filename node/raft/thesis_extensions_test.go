@@ -481,6 +481,35 @@ func TestSection64FollowerRead(t *testing.T) {
 	}
 }
 
+// A follower's read needs no round of heartbeats if the follower and the leader are a quorum in the leader's term.
+func TestFollowerReadConfirmsItself(t *testing.T) {
+	const voter, learner = SuffrageVoter, SuffrageLearner
+	for name, c := range map[string]struct {
+		members     Membership
+		acks        []MemberID // of the no-op
+		requestTerm Term       // the leader's term is 2
+		want        bool
+	}{
+		"three voters":       {voters(3), []MemberID{3}, 2, true},
+		"five voters":        {voters(5), []MemberID{3, 4}, 2, false},
+		"from a learner":     {membershipOf(voter, learner, voter), []MemberID{3}, 2, false},
+		"before the no-op":   {voters(3), nil, 2, false},
+		"from an older term": {voters(3), []MemberID{3}, 1, false},
+	} {
+		h := newHarness(t, 1, c.members)
+		h.winElection()
+		h.ack(c.acks...)
+		h.takeSent()
+
+		h.step(2, c.requestTerm, ReadRequest{Ref: 9})
+		var want []ReadReply
+		if c.want {
+			want = []ReadReply{{Ref: 9, Index: 2}}
+		}
+		requireSlice(t, name+": replies", sentTo[ReadReply](h, 2), want...)
+	}
+}
+
 // ---- §9.6, pre-vote; §10.2, pipelining and parallel writes
 
 // §9.6: a pre-vote changes no durable state on either side. A real election begins only after a majority has granted

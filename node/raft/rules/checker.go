@@ -15,13 +15,14 @@ import (
 func New(first raft.Membership, fail func(error)) *Checker {
 	root := raft.Position{Index: 1, Term: 1}
 	return &Checker{
-		members:     map[raft.MemberID]*member{},
-		terms:       map[raft.Term]*term{1: {committed: root}},
-		contents:    map[raft.Position]uint32{},
-		memberships: []membership{membershipOf(root, first)},
-		committed:   root,
-		owners:      map[raft.MemberID]raft.MemberID{},
-		report:      report{fail: fail, reached: map[string]int{}, recent: map[raft.MemberID]*recent{}},
+		members:      map[raft.MemberID]*member{},
+		terms:        map[raft.Term]*term{1: {committed: root}},
+		contents:     map[raft.Position]uint32{},
+		memberships:  []membership{membershipOf(root, first)},
+		committed:    root,
+		readRequests: map[readRequest]int{},
+		owners:       map[raft.MemberID]raft.MemberID{},
+		report:       report{fail: fail, reached: map[string]int{}, recent: map[raft.MemberID]*recent{}},
 	}
 }
 
@@ -79,6 +80,7 @@ func newInbox(incarnation raft.Incarnation) inbox {
 		votes:            map[origin]bool{},
 		acks:             map[origin]raft.Index{},
 		rounds:           map[origin]uint64{},
+		readRequests:     map[origin]int{},
 		asked:            map[origin]uint64{},
 	}
 }

@@ -51,8 +51,17 @@ type Checker struct {
 	// Reads are numbered in the order in which they begin.
 	reads          []raft.Index // for each read, the highest committed index when it began
 	confirmedReads int          // this many reads have been confirmed by a quorum, see confirmReads
+	// readRequests has, for each ReadRequest, the number of reads that began while its sender had not left its term.
+	readRequests map[readRequest]int
 
 	report
+}
+
+// readRequest identifies a ReadRequest.
+type readRequest struct {
+	origin
+	incarnation raft.Incarnation
+	ref         uint64
 }
 
 // term records what the leader of one term has done.
@@ -79,6 +88,8 @@ type member struct {
 	// history holds the member's in-memory state at the end of each term since its last restart, and in the current
 	// term.
 	history map[raft.Term]state
+	// readsInTerm holds, for the same terms, the number of reads that had begun at the member's last step in the term.
+	readsInTerm map[raft.Term]int
 	// lost lists the entries whose content a damaged disk has lost (departure 13).
 	lost []raft.Index
 	// applied is the index up to which its store, the state machine of the paper, has applied the log.
@@ -104,6 +115,7 @@ type inbox struct {
 	votes            map[origin]bool
 	acks             map[origin]raft.Index // the highest index that a follower has acknowledged
 	rounds           map[origin]uint64     // the newest read round that a follower has answered
+	readRequests     map[origin]int        // the number of reads that a follower's requests confirm
 	asked            map[origin]uint64     // a leader's newest read round, unless the member had left that term
 	timeoutNow       raft.Term             // the last term in which the member received TimeoutNow
 }
@@ -122,6 +134,7 @@ func (c *Checker) Started(s raft.Status, applied raft.Index) {
 	m := c.member(s.ID)
 	m.memory = stateOf(s)
 	m.history = map[raft.Term]state{s.Term: m.memory}
+	m.readsInTerm = map[raft.Term]int{}
 	m.applied = applied
 	m.inbox = newInbox(s.Incarnation)
 	c.noteStart(s)
@@ -174,6 +187,9 @@ func (c *Checker) Received(msg raft.Message) {
 		}
 	case raft.HeartbeatReply:
 		in.rounds[from] = max(in.rounds[from], b.Read)
+	case raft.ReadRequest:
+		confirms := c.readRequests[readRequest{from, msg.FromIncarnation, b.Ref}]
+		in.readRequests[from] = max(in.readRequests[from], confirms)
 	case raft.TimeoutNow:
 		in.timeoutNow = msg.Term
 	}
@@ -186,6 +202,7 @@ func (c *Checker) Stepped(s raft.Status) {
 	m.memory = stateOf(s)
 	now := m.memory
 	m.history[now.term] = now
+	m.readsInTerm[now.term] = len(c.reads)
 	c.noteStep(m, s)
 
 	// A leader that commits its own removal steps down in the same step, so the role before the step counts.
@@ -277,6 +294,8 @@ func (c *Checker) Sent(msg raft.Message) {
 			c.require(m, "a member answers a read round only if it had not left the term of that round (§3.3, §6.4)",
 				b.Read <= m.inbox.asked[origin{msg.To, msg.Term}])
 		}
+	case raft.ReadRequest:
+		c.readRequests[readRequest{origin{msg.From, msg.Term}, msg.FromIncarnation, b.Ref}] = m.readsInTerm[msg.Term]
 	case raft.SnapshotRequest:
 		c.require(m, "a request for a snapshot names an entry that its sender knows to be committed (departure 27)",
 			b.Committed.Index <= m.memory.commit && (b.Committed.Index == 0 || c.isCommitted(b.Committed)))
@@ -611,7 +630,7 @@ func (c *Checker) ReadBegan() int {
 }
 
 // confirmReads records which reads the leader may now grant. A reply to a round also counts for all earlier rounds
-// (departure 6). A leader that is the only voter needs no replies.
+// (departure 6), and a follower's read request counts like a reply. A leader that is the only voter needs no replies.
 func (c *Checker) confirmReads(m *member) {
 	t := c.terms[m.memory.term]
 	if t == nil || t.committed.Index == 0 {
@@ -620,10 +639,11 @@ func (c *Checker) confirmReads(m *member) {
 
 	voters := c.membershipIn(m.memory.log)
 	// Confirm the reads in order. The next read, whose number is confirmedReads, is confirmed if a quorum has answered
-	// a round that was first sent after that read began.
+	// a round that was first sent after that read began, or has sent a read request since then.
 	for c.confirmedReads < len(c.reads) && voters.isQuorum(func(id raft.MemberID) bool {
 		newestAnswered := m.inbox.rounds[origin{id, m.memory.term}]
-		return id == m.id || t.rounds[newestAnswered] > c.confirmedReads
+		byRequest := m.inbox.readRequests[origin{id, m.memory.term}]
+		return id == m.id || max(t.rounds[newestAnswered], byRequest) > c.confirmedReads
 	}) {
 		c.confirmedReads++
 	}
@@ -632,7 +652,7 @@ func (c *Checker) confirmReads(m *member) {
 // ReadGranted reports that a member serves a read from a state that has applied the log up to an index.
 func (c *Checker) ReadGranted(id raft.MemberID, read int, index raft.Index) {
 	m := c.member(id)
-	c.require(m, "a read waits until a quorum has answered a round that was sent after the read began (§6.4)",
+	c.require(m, "a read waits until a quorum has confirmed its leader after the read began (§6.4)",
 		read < c.confirmedReads)
 	c.require(m, "a read sees all entries that were committed when it began (§6.4)", index >= c.reads[read])
 }
