@@ -63,7 +63,7 @@ func changeTemplateClass(want Spec, seen Observation) (Step, bool) {
 	}
 
 	return Step{
-		Action:    model.RecreateStatefulSet{set},
+		Action:    model.RecreateStatefulSet{StatefulSet: set},
 		Recreates: recreates,
 		Reason:    api.ReasonApplyingObjects,
 		Operation: bootstrapOr(seen, ""),
@@ -91,7 +91,7 @@ func deleteEmptyClaims(want Spec, seen Observation) (Step, bool) {
 			kind = "StorageClass"
 		}
 		return Step{
-			Action:    model.DeleteEmptyClaim{c},
+			Action:    model.DeleteEmptyClaim{Claim: c},
 			Reason:    api.ReasonDeletingVolume,
 			Operation: bootstrapOr(seen, api.OperationReplaceMember),
 			Message:   fmt.Sprintf("deleting claim %s, which is not bound yet and has a different %s", c.Name, kind),

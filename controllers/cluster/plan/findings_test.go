@@ -8,7 +8,7 @@ import (
 
 func TestAddFindingKeepsActionAndFirstRefusal(t *testing.T) {
 	stalled := Step{Action: model.Wait{}, Stalled: "First", Refusal: "first"}
-	acting := Step{Action: model.SetMinAvailable{2}}
+	acting := Step{Action: model.SetMinAvailable{MinAvailable: 2}}
 
 	for name, test := range map[string]struct {
 		step    Step

@@ -180,7 +180,7 @@ func promoteLearners(want Spec, seen Observation, leader Pod, m *Membership) (St
 	// budget returns the PodDisruptionBudget's minAvailable for a number of voters. It must suffice both before and
 	// after the change.
 	if need := max(budget(len(before)), budget(len(after))); *seen.MinAvailable < need {
-		s.Action = model.SetMinAvailable{need}
+		s.Action = model.SetMinAvailable{MinAvailable: need}
 		s.Reason = api.ReasonPromotingLearners
 		s.Message = "raising the PodDisruptionBudget before adding voters"
 		return s, true
@@ -259,7 +259,7 @@ func relaxDisruptionBudget(_ Spec, seen Observation, _ Pod, m *Membership) (Step
 		return Step{}, false
 	}
 	return Step{
-		Action:    model.SetMinAvailable{need},
+		Action:    model.SetMinAvailable{MinAvailable: need},
 		Reason:    api.ReasonApplyingObjects,
 		Operation: seen.Persisted.Operation.Name(),
 		Message:   fmt.Sprintf("updating the PodDisruptionBudget to keep %d voters available", need),

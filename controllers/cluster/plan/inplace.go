@@ -238,7 +238,7 @@ func removeObstacle(want Spec, seen Observation, s Step, run model.RunJob) (_ St
 
 	// A claim without a volume might never be bound if its StorageClass or attributes differ from the spec.
 	if stopped && claim.Empty && (claim.OtherClass || hasEarlierAttributes(claim, want)) {
-		s.Action = model.DeleteEmptyClaim{claim}
+		s.Action = model.DeleteEmptyClaim{Claim: claim}
 		return s, true
 	}
 

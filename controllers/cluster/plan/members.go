@@ -259,7 +259,7 @@ func removeMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step
 
 	// budget returns the PodDisruptionBudget's minAvailable for a number of voters.
 	if need := max(budget(len(before)), budget(len(after))); *seen.MinAvailable < need {
-		s.Action = model.SetMinAvailable{need}
+		s.Action = model.SetMinAvailable{MinAvailable: need}
 		return s, true
 	}
 	// Only a current voter can take over. If none stays, the leader removes itself and promotes the learners in one

@@ -298,8 +298,8 @@ func TestRecoveryHashCoversRelevantChanges(t *testing.T) {
 func TestRecoveryReportsLostEntries(t *testing.T) {
 	c := newRecoveryCase()
 	c.seen.LastReports = map[string]model.LastReport{
-		"db-2": {&admin.Status{LastTerm: 4, Last: 15}, c.now},
-		"db-3": {&admin.Status{LastTerm: 3, Last: 99}, c.now},
+		"db-2": {Status: &admin.Status{LastTerm: 4, Last: 15}, At: c.now},
+		"db-3": {Status: &admin.Status{LastTerm: 3, Last: 99}, At: c.now},
 	}
 	got := c.requirePhase(t, api.PhasePlanned).MayBeLost
 	for _, want := range []string{"after entry 11", "db-2 had entries up to 15; members"} {

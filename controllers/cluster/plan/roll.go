@@ -148,7 +148,7 @@ func evictBeforeDataLoss(want Spec, seen Observation, leader Pod, m *Membership)
 			s = transferLeadership(seen, leader, model.Without(voters, []string{p.Report.MemberID}), s)
 		} else if need := budgetFor(m); *seen.MinAvailable > need {
 			// The budget was raised for voters that have not joined yet, and would reject the eviction forever.
-			s.Action, s.Event = model.SetMinAvailable{need}, ""
+			s.Action, s.Event = model.SetMinAvailable{MinAvailable: need}, ""
 		}
 		return s, !s.Waiting() // the eviction is not urgent, so it must not hold up the later rules
 	}

@@ -34,7 +34,7 @@ func setClaimOwners(_ Spec, seen Observation) (Step, bool) {
 	for _, c := range seen.Claims {
 		if c.WrongMetadata && !c.Terminating && !c.Foreign {
 			return Step{
-				Action:    model.SetClaimOwner{c},
+				Action:    model.SetClaimOwner{Claim: c},
 				Reason:    api.ReasonApplyingObjects,
 				Operation: bootstrapOr(seen, seen.Persisted.Operation.Name()),
 				Message: fmt.Sprintf("setting owner and labels of volume claim %s as storage.retention requires",
@@ -127,7 +127,7 @@ func recreateStatefulSet(want Spec, seen Observation, _ Pod, _ *Membership) (Ste
 	}
 
 	return Step{
-		Action:    model.RecreateStatefulSet{seen.StatefulSet},
+		Action:    model.RecreateStatefulSet{StatefulSet: seen.StatefulSet},
 		Recreates: model.Recreation{StatefulSet: true},
 		Reason:    api.ReasonExpandingVolumes,
 		Operation: api.OperationExpandVolumes,
