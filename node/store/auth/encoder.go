@@ -45,7 +45,9 @@ type encodedList[T any] struct {
 
 // update replaces the list with entries. It keeps the encodings of the head and the tail that both lists have in
 // common. For example, from [a b c d] to [a x y d], it encodes only x and y. It overwrites scratch.
-func (l *encodedList[T]) update(entries []T, same func(a, b *T) bool, appendOne func([]byte, T) []byte, scratch []byte) {
+func (l *encodedList[T]) update(
+	entries []T, same func(a, b *T) bool, appendOne func([]byte, T) []byte, scratch []byte,
+) {
 	old := l.entries
 	l.entries = entries
 

@@ -100,7 +100,8 @@ func addLargeRole(t testing.TB, s *Store, log *entryBuilder, permissions, keyByt
 
 // A change of a large role copies the role's lists, but neither the keys nor the encoding of its other permissions.
 func TestPermissionChangeAllocatesOnlyLists(t *testing.T) {
-	const permissions, keyBytes, rounds = 1000, 500, 25
+	const permissions, keyBytes = 1000, 500
+	const rounds = 25
 	const maxBytesPerPermission = 300 // its entries in the three lists take about 150 bytes
 	s := mustOpen(t, t.TempDir(), memoryOptions(memory.New()))
 	defer mustClose(t, s)
