@@ -17,8 +17,9 @@ import (
 // runs before it opens the data directory, and so returns the same errors and logs the same warnings. However, it opens
 // no port and changes no file, so a member may be running with the same settings.
 //
-// Check also returns an error if the keys or locations for backups are unusable. A member starts in that case, because
-// its backups must not keep it from serving, and reports the problem in its status.
+// Check is stricter than a start where the member would run but not work: if its own certificate is rejected by others,
+// or its keys or locations for backups are unusable. It also rejects a name that differs from the stored name, because
+// only the log shows whether that is a rename or the directory of another member.
 func Check(cfg Config) error {
 	cfg.Bind = listen.DryRun()
 	cfg.Default()
@@ -32,7 +33,12 @@ func Check(cfg Config) error {
 	}
 	m.reportLoopback()
 
-	err := errors.Join(m.withAdvice(m.checkDataDir()), m.checkBackupFiles())
+	err := errors.Join(
+		m.withAdvice(m.checkDataDir()),
+		m.checkStoredName(),
+		m.servers.certs.CheckOwn(),
+		m.checkBackupFiles(),
+	)
 	return outcome.OneLine(errors.Join(err, m.Stop(context.Background())))
 }
 
@@ -52,6 +58,16 @@ func (m *Member) checkDataDir() error {
 			"directory", m.cfg.DataDir)
 	}
 	return cmp.Or(err, m.checkOtherFiles())
+}
+
+// checkStoredName returns an error if the data directory has another name, unless the member begins a new cluster.
+func (m *Member) checkStoredName() error {
+	stored := datadir.PeekIdentity(vfs.OS(), m.cfg.DataDir).Name
+	if stored == "" || stored == m.cfg.Name || m.cfg.ForceNewCluster {
+		return nil
+	}
+	return fmt.Errorf("data directory %s belongs to member %q, not %q: correct --data-dir or --name; "+
+		"to rename the member, check its settings with the old name", m.cfg.DataDir, stored, m.cfg.Name)
 }
 
 // checkBackupFiles reads the files that the archiver and a standby read when they begin to work. Opening a location

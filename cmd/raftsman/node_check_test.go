@@ -114,6 +114,20 @@ func TestCheckAgreesWithStart(t *testing.T) {
 	}
 }
 
+// `--check && restart` must not replace a working member by one that starts and is useless, or that may not start.
+func TestCheckRejectsWhatWouldNotWork(t *testing.T) {
+	t.Chdir(t.TempDir())
+	runNode(t, "data")
+	cert, key := nodetest.NewAuthority(t, "ca").Expired().SignLoopback("server")
+	nodetest.WriteFile(t, "server.crt", cert)
+	nodetest.WriteFile(t, "server.key", key)
+
+	const check = "raftsman node --check" + freePorts
+	wantError(t, check+"--name=b --data-dir=data", `belongs to member "a", not "b"`)
+	wantError(t, check+"--listen-client-urls=https://127.0.0.1:0 --cert-file=server.crt --key-file=server.key",
+		"server.crt: the certificate has expired")
+}
+
 func TestCheckNeedsWriteAccess(t *testing.T) {
 	if os.Geteuid() == 0 {
 		t.Skip("NOT RUN: root may write everywhere")

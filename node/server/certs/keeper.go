@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -163,6 +165,17 @@ func (k *Keeper) use(files contents) (err error) {
 	}
 
 	return nil
+}
+
+// CheckOwn returns an error for each of the member's own certificates that other parties will reject. A member starts
+// with such a certificate, because the files may be renewed while it runs.
+func (k *Keeper) CheckOwn() (err error) {
+	for _, port := range []Port{Client, Peer, Admin} {
+		if warning := k.policy(port).warning(k.now()); warning != "" {
+			err = errors.Join(err, fmt.Errorf("%s port, %s: %s", port, k.options.Files(port).Cert, warning))
+		}
+	}
+	return err
 }
 
 // enforce makes next the current version, and closes the connections that it forbids. Both happen under the lock, so
