@@ -98,9 +98,9 @@ func TestCertsProtectsTheCAs(t *testing.T) {
 func TestCertsForAUser(t *testing.T) {
 	startWithCertificates(t)
 	runCerts(t, "--from certs --user u --dir certs/u")
-	runCerts(t, "--from certs --user u --dir certs/u-renewed --lifetime 90d")
+	runCerts(t, "--from certs --user u --dir renewed/u --lifetime 90d")
 
-	for _, dir := range []string{"certs/u", "certs/u-renewed"} {
+	for _, dir := range []string{"certs/u", "renewed/u"} {
 		wantOutput(t, "raftsman put a 1 --cert-dir "+dir, "OK")
 		wantError(t, "raftsman put z 1 --cert-dir "+dir, "permission denied")
 

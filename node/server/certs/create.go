@@ -184,6 +184,10 @@ func (c contents) issue(f Files, ca *pki.CA, leaf pki.Leaf, now time.Time, lifet
 // write atomically creates dir with all the files. Only the owner can read them.
 func (c contents) write(dir string) error {
 	dir = filepath.Clean(dir)
+	if err := os.MkdirAll(filepath.Dir(dir), 0o700); err != nil {
+		return fmt.Errorf("create directory %s: %w", dir, err)
+	}
+
 	temporary, err := os.MkdirTemp(filepath.Dir(dir), ".certs-")
 	if err != nil {
 		return fmt.Errorf("create directory %s: %w", dir, err)
