@@ -18,7 +18,7 @@ import (
 // them.
 //
 // Under random updates, older files have more garbage, and rewriting the emptiest file first copies the fewest bytes.
-// The limit on the garbage trades disk space for these copies: with a third, each value is written 1.7 times.
+// The limit on the garbage trades disk space for these copies.
 const (
 	// A rewrite is due while the garbage exceeds one in garbageShare of all bytes.
 	garbageShare = 3

@@ -34,12 +34,18 @@ type world struct {
 
 	states    []rowModel // after each batch
 	revision  int
-	snapshots map[engine.Snapshot]rowModel
+	snapshots []openSnapshot
 
 	mu          sync.Mutex
 	crashRandom *rand.Rand
 	flushed     int // the state that a Flush has made durable
 	crashes     []crash
+}
+
+// openSnapshot is a snapshot with the rows that it must have.
+type openSnapshot struct {
+	engine.Snapshot
+	want rowModel
 }
 
 // crash is a disk after a power loss, and the oldest state that it may have.
@@ -65,7 +71,6 @@ func runWorld(t *testing.T, seed uint64) {
 		crashRandom: rand.New(rand.NewPCG(seed, 2)),
 		disk:        vfs.NewCrashableMem(),
 		states:      []rowModel{{}},
-		snapshots:   map[engine.Snapshot]rowModel{},
 	}
 	must(t, errors.Join(openSmall(t, w.disk).Close(), syncDir(w.disk, ""), syncDir(w.disk, "store")))
 	w.open()
@@ -87,10 +92,10 @@ func (w *world) open() {
 }
 
 func (w *world) close() {
-	for s := range w.snapshots {
+	for _, s := range w.snapshots {
 		must(w.t, s.Close())
 	}
-	clear(w.snapshots)
+	w.snapshots = nil
 	must(w.t, w.db.Close())
 }
 
@@ -119,14 +124,9 @@ func (w *world) step() {
 	case n < 70:
 		w.commitBatch()
 	case n < 76:
-		w.snapshots[w.db.NewSnapshot()] = w.states[len(w.states)-1]
+		w.snapshots = append(w.snapshots, openSnapshot{w.db.NewSnapshot(), w.states[len(w.states)-1]})
 	case n < 84:
-		for s, want := range w.snapshots {
-			want.require(w.t, s, w.random)
-			must(w.t, s.Close())
-			delete(w.snapshots, s)
-			break
-		}
+		w.checkAndCloseSnapshot()
 	case n < 92:
 		must(w.t, wait.Sleep(w.t.Context(), collectPause))
 	case n < 94:
@@ -140,6 +140,18 @@ func (w *world) step() {
 	default:
 		w.states[len(w.states)-1].require(w.t, w.db, w.random)
 	}
+}
+
+func (w *world) checkAndCloseSnapshot() {
+	if len(w.snapshots) == 0 {
+		return
+	}
+
+	i := w.random.IntN(len(w.snapshots))
+	s := w.snapshots[i]
+	s.want.require(w.t, s, w.random)
+	must(w.t, s.Close())
+	w.snapshots = slices.Delete(w.snapshots, i, i+1)
 }
 
 func (w *world) flush() {
