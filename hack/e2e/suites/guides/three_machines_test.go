@@ -116,6 +116,10 @@ func (c threeMachines) checkBackups(count int) {
 	if others := a.run("find /var/backups/raftsman ! -user raftsman -o -name '*.zst'"); others != "" {
 		a.t.Errorf("these files are unencrypted, or belong to another user:\n%s", others)
 	}
+
+	// A backup is named after the second in which it begins, so the next backup needs a later second.
+	second := strings.TrimSpace(a.run("date +%s"))
+	a.await("test $(date +%s) -gt "+second+" && echo later", "later")
 }
 
 func (c threeMachines) restore() {
