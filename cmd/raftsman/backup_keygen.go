@@ -88,7 +88,7 @@ func (o *keygenOptions) run(cmd *cobra.Command) error {
 }
 
 // writeKeyFiles creates all files, or none. A new public key next to an old private key would encrypt backups that
-// nobody can restore.
+// cannot be restored.
 func writeKeyFiles(files []keyFile) error {
 	var created []string
 	for _, f := range files {

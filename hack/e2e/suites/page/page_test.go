@@ -180,7 +180,7 @@ func TestShrinkAndRestart(t *testing.T) {
 	}
 }
 
-// The write buttons count on from the stored value, whoever has written it.
+// The write buttons increment the stored counter, even if another client has written it.
 func TestCounterContinues(t *testing.T) {
 	const key = "raftsman-local/counter"
 	c := startCluster(t, "--members=1", "--data-dir="+t.TempDir(), "--open-browser")
