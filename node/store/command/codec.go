@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+	"slices"
 
 	"raftsman.dev/node/raft/codec"
 	"raftsman.dev/node/store/auth"
@@ -255,15 +256,39 @@ func decodeID(d *codec.Decoder) ID {
 
 // Decode decodes a command that AppendTo encoded. Keys and uncompressed values alias b. Errors match
 // ErrMalformed.
-func Decode(b []byte) (Command, error) {
-	return decodeCommand(b, func(p *PutRequest) (ok bool) {
-		p.Value, ok = DecompressValue(nil, p.compressed, maxExpansion*len(p.compressed))
+func Decode(b []byte) (Command, error) { return new(Decoder).Decode(b) }
+
+// Decoder decodes a series of commands, and reuses the memory of their decompressed values for the next series. The
+// zero value is ready for use.
+type Decoder struct {
+	values []byte
+	used   int // size of the values since Reset; those that did not fit were allocated separately
+}
+
+// maxDecoderBytes limits the memory that a Decoder keeps.
+const maxDecoderBytes = 1 << 20
+
+// Decode is like the function Decode, but the values of the result are valid only until Reset.
+func (d *Decoder) Decode(b []byte) (Command, error) {
+	return decodeCommand(b, func(p *PutRequest) bool {
+		free := d.values[min(d.used, len(d.values)):]
+		value, ok := DecompressValue(free, p.compressed, maxExpansion*len(p.compressed))
+		p.Value = slices.Clip(value)
+		d.used += len(value)
 		return ok
 	})
 }
 
-// Checker validates encoded commands. Unlike Decode, it reuses one buffer for all decompressed values. The zero value
-// is ready for use.
+// Reset ends a series.
+func (d *Decoder) Reset() {
+	if len(d.values) < min(d.used, maxDecoderBytes) {
+		d.values = make([]byte, min(2*d.used, maxDecoderBytes))
+	}
+	d.used = 0
+}
+
+// Checker validates encoded commands, and needs memory for only one decompressed value. The zero value is ready for
+// use.
 type Checker struct{ value []byte }
 
 // Check returns the ID of the encoded command b, or the error that CheckVersion or Decode would return.

@@ -84,7 +84,7 @@ func (b *batch) command(e *Entry) (res Result, err error) {
 	if err := command.CheckVersion(e.Command, b.s.opts.Versions); err != nil {
 		return Result{}, err
 	}
-	c, err := command.Decode(e.Command)
+	c, err := b.commands.Decode(e.Command)
 	if err != nil {
 		return Result{}, err
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine"
 	"raftsman.dev/node/store/mvcc"
 )
@@ -26,6 +27,7 @@ type batch struct {
 	staged      map[uint64][]byte // the steps that the batch has staged, by number
 	resets      bool              // the last entry is a command.Reset
 	answerBytes int               // total size of the entries' responses and staged steps
+	commands    command.Decoder   // holds the decompressed values of the entries
 	planner     planner           // of the current transaction
 	row, buf    []byte            // scratch
 }
@@ -42,6 +44,7 @@ func (b *batch) begin() {
 // end drops all references to the entries' data, so that it can be garbage collected.
 func (b *batch) end() {
 	b.keys.End()
+	b.commands.Reset()
 	b.leases.clear()
 	clear(b.windows)
 	clear(b.staged)

@@ -176,6 +176,43 @@ func TestCompressedCommands(t *testing.T) {
 	}
 }
 
+// The batch reuses the memory of decompressed values, so neither a response nor the range cache may refer to it.
+func TestDecompressedValuesAreNotRetained(t *testing.T) {
+	// The first value stays in its version row, and the second is separated.
+	sizes := []int{600, 2000}
+	o := memoryOptions(memory.New())
+	o.ValueSeparationThreshold = sizes[1]
+	w, s := &entryBuilder{}, mustOpen(t, "s", o)
+	defer mustClose(t, s)
+
+	valueOf := func(round, size int) []byte { return bytes.Repeat(noise(size/4 + round)[round:], 4) }
+	all := &RangeRequest{Key: numbered(0), End: numbered(len(sizes))}
+
+	var responses []*RangeResult
+	for round := range 5 {
+		var c Command
+		for i, size := range sizes {
+			c.Txn.Success = append(c.Txn.Success, Op{Put: &PutRequest{Key: numbered(i), Value: valueOf(round, size)}})
+		}
+		c.Txn.Success = append(c.Txn.Success, Op{Range: all})
+		c.Compress()
+
+		results, err := s.Apply([]Entry{w.command(c)}, 0, nil)
+		must(t, err)
+		read, err := s.Read(t.Context(), Txn{Success: []Op{{Range: all}}})
+		must(t, err)
+		responses = append(responses, results[0].Responses[len(sizes)].Range, read.Responses[0].Range)
+	}
+
+	for n, response := range responses {
+		for i, size := range sizes {
+			if !bytes.Equal(response.KVs[i].Value, valueOf(n/2, size)) {
+				t.Errorf("response %d: a later batch has changed the value of %d bytes", n, size)
+			}
+		}
+	}
+}
+
 // A value that compresses extremely well still takes a sixteenth of its size in the store.
 func TestStoredValuesExpandLittle(t *testing.T) {
 	for _, size := range []int{command.LargeValueBytes, 4001, 1 << 20} {
