@@ -150,6 +150,15 @@ func TestCountIsCheap(t *testing.T) {
 	all.Revision, page.Revision = at, at
 	check("count before the change", all, n, 0, 2*size+8)
 	check("page before the change", page, n-1234, 50, 60+4*size)
+
+	// After many changes, only the first page of a list pays for the count. The others read just their own keys.
+	mustApply(t, s, w.keys(n, n+1000))
+	page.Limit = 10 * size
+	got := check("first page of a list", page, n-1234, 10*size, n)
+	for _, next := range [][]byte{append(got.KVs[10*size-1].Key, 0), numbered(1234 + 20*size)} {
+		page.Key = next
+		got = check("next page", page, int(got.Count)-10*size, 10*size, 12*size)
+	}
 }
 
 // TestCountsAgainstScans compares counts with full scans of the same view, while keys are created and deleted, history

@@ -147,12 +147,18 @@ func (r *rangeRead) scanView(view viewState, lo, hi []byte) error {
 		if err := r.visit(&kv); err != nil || !r.isComplete() {
 			return err
 		}
-		// Stop here, and count the remaining keys. Appending a zero byte gives the next possible key.
-		lo = append(bytes.Clone(kv.Key), 0)
 		return engine.ErrStop
 	})
-	if errors.Is(err, engine.ErrStop) {
-		return countOnly(lo, hi)
+	if !errors.Is(err, engine.ErrStop) {
+		return err
+	}
+
+	// The scan began at the start of the range, because a result that ends at its limit takes the first keys.
+	r.res.Count, err = view.Count(lo, hi)
+	if err == nil && r.inKeyOrder() && !r.filtered() {
+		// Appending a zero byte gives the next possible key.
+		next := append(slices.Clip(r.res.KVs[r.Limit-1].Key), 0)
+		view.RememberCount(next, hi, r.res.Count-r.Limit)
 	}
 	return err
 }

@@ -16,7 +16,7 @@ import (
 //  1. Correct the present count by the events since that revision. If a span has 100 keys now, and 7 were deleted and 2
 //     created since, it had 105. This is cheap if there are few events.
 //  2. Start from the cached count of an earlier page. If [a, z) had 105 keys, and a scan of [a, f) finds 10, then
-//     [f, z) had 95.
+//     [f, z) had 95. No scan is needed if the earlier page has ended at f, and has called RememberCount.
 //  3. Scan all keys in the span.
 //
 // The cheapest way is not known in advance, so most functions here take a limit, and return ok = false when they exceed
@@ -45,6 +45,13 @@ func (s Reader) countPast(keys Span) (int64, error) {
 		s.store.pastCounts.add(s.at, keys, n)
 	}
 	return n, err
+}
+
+// RememberCount notes that [lo, hi) has n keys at the reader's revision, for the next page of a list.
+func (s Reader) RememberCount(lo, hi []byte, n int64) {
+	if s.at != Latest && s.store != nil {
+		s.store.pastCounts.add(s.at, Span{lo, hi}, n)
+	}
 }
 
 // countDistantPast is countPast for a revision that many events have followed. It scans the keys instead of the events
@@ -165,7 +172,7 @@ func (s Reader) countKeys(keys Span, maxKeys int64) (n int64, ok bool, err error
 }
 
 const (
-	// keptPastCounts is the number of cached counts, and thus the number of concurrent lists that benefit.
+	// keptPastCounts is the number of cached counts. A page adds two, so half as many concurrent lists benefit.
 	keptPastCounts = 256
 	// maxPastCountBytes limits the combined size of the start and end key of a cached count.
 	maxPastCountBytes = 2 << 10
