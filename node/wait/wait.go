@@ -54,6 +54,14 @@ func Aligned(interval time.Duration) time.Duration {
 	return now.Truncate(interval).Add(interval).Sub(now)
 }
 
+// Wake wakes the loop that receives from c, unless a wake-up is already pending. c must have a capacity of one.
+func Wake(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
 // Signal wakes goroutines that are waiting for a condition on some shared state. Call Notify after changing that state.
 // The zero value is ready for use, and a Signal is safe for concurrent use.
 type Signal struct {

@@ -1,6 +1,10 @@
 package runner
 
-import "time"
+import (
+	"time"
+
+	"raftsman.dev/node/wait"
+)
 
 // After a crash, a member replays all entries since its store's last flush. The store flushes based on the amount of
 // data written, but some entries take long to apply and write little. To bound the replay time, the flusher also
@@ -15,7 +19,7 @@ func (r *Runner) noteApplyTime(took time.Duration) {
 	r.uncheckedWork += took
 	if r.uncheckedWork >= flushEvery {
 		r.uncheckedWork = 0
-		signal(r.wakeFlusher)
+		wait.Wake(r.wakeFlusher)
 	}
 }
 

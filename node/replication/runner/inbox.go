@@ -6,6 +6,7 @@ import (
 
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/replica"
+	"raftsman.dev/node/wait"
 )
 
 // inbox collects input for the main loop. It needs no size limit, because the replica limits the number of proposals
@@ -36,7 +37,7 @@ func (i *inbox) put(add func(*arrivals)) {
 	i.mu.Lock()
 	add(&i.mu.arrivals)
 	i.mu.Unlock()
-	signal(i.wake)
+	wait.Wake(i.wake)
 }
 
 // putBarrier adds a barrier. If gather is set, the goroutines that are ready to run may add their barriers before the
@@ -57,7 +58,7 @@ func (i *inbox) putBarrier(b *replica.Barrier, gather bool) {
 	if gather {
 		runtime.Gosched()
 	}
-	signal(i.wake)
+	wait.Wake(i.wake)
 }
 
 // call schedules f to run on the main loop, after that iteration's other input.
@@ -99,13 +100,5 @@ func (a *arrivals) deliver(r *replica.Replica) {
 	r.Barrier(a.barriers)
 	for _, call := range a.calls {
 		call(r)
-	}
-}
-
-// signal wakes the loop that reads c, unless a wake-up is already pending.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"raftsman.dev/node/replication/storage"
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/wait"
 )
 
 // Propose replicates a command, and returns its result once this member has applied it.
@@ -154,7 +155,7 @@ func (r *Runner) LogWriteWait() time.Duration {
 }
 
 // Purge wakes an idle applier, so that it purges the history that the store no longer retains.
-func (r *Runner) Purge() { signal(r.wakeApplier) }
+func (r *Runner) Purge() { wait.Wake(r.wakeApplier) }
 
 // AwaitPurged waits until the store has purged all history that compactions have made unreadable. The error is
 // outcome.ErrStopped or the context's error.

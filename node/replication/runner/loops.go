@@ -191,7 +191,7 @@ func (r *Runner) runApplier() {
 
 		// GC performs one bounded step. Looping here would keep committed entries waiting until all history is purged.
 		if more {
-			signal(r.wakeApplier)
+			wait.Wake(r.wakeApplier)
 		}
 	}
 }
@@ -240,9 +240,9 @@ func (r *Runner) runDiskWatch() {
 			x.ReportLogRoom(logRoom)
 		})
 		if r.disk.Space.NeedsRetry() {
-			signal(r.wakeWriter)
+			wait.Wake(r.wakeWriter)
 		}
-		signal(r.wakeReclaimer)
+		wait.Wake(r.wakeReclaimer)
 	}
 }
 
@@ -274,8 +274,8 @@ func (e replicaEnv) Send(msgs []raft.Message) {
 	e.env.Send(msgs)
 }
 
-func (e replicaEnv) WriterReady()  { signal(e.wakeWriter) }
-func (e replicaEnv) ApplierReady() { signal(e.wakeApplier) }
+func (e replicaEnv) WriterReady()  { wait.Wake(e.wakeWriter) }
+func (e replicaEnv) ApplierReady() { wait.Wake(e.wakeApplier) }
 
 func (e replicaEnv) Events(events []raft.Event) {
 	for _, event := range events {

@@ -1,6 +1,9 @@
 package runner
 
-import "raftsman.dev/node/replication/replica"
+import (
+	"raftsman.dev/node/replication/replica"
+	"raftsman.dev/node/wait"
+)
 
 // Deleted data leaves the disk in three steps:
 //
@@ -91,7 +94,7 @@ func (r *Runner) runReclaimer() {
 		r.reclaiming.Store(false)
 
 		// On a disk that is out of space, the applier does not purge during a rewrite. Let it continue.
-		signal(r.wakeApplier)
+		wait.Wake(r.wakeApplier)
 
 		if err != nil {
 			r.cfg.Logger.V(1).Info("not all space of purged history was freed: retrying", "error", err.Error())

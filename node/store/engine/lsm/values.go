@@ -19,6 +19,7 @@ import (
 	"raftsman.dev/node/raft/codec"
 	"raftsman.dev/node/store/engine"
 	"raftsman.dev/node/store/engine/valuefile"
+	"raftsman.dev/node/wait"
 )
 
 // fileKind is the first key byte of the rows that describe the value files. It sorts after all of the store's kinds,
@@ -84,14 +85,6 @@ func newLock() lock { return make(lock, 1) }
 func (l lock) Lock() { l <- struct{}{} }
 
 func (l lock) Unlock() { <-l }
-
-// signal wakes the goroutine that waits on a channel with a capacity of one.
-func signal(wake chan struct{}) {
-	select {
-	case wake <- struct{}{}:
-	default:
-	}
-}
 
 // fileSet holds the files of one history. Batch.DeleteKind starts a new set, and earlier snapshots keep the old one.
 type fileSet struct {
@@ -228,7 +221,7 @@ func (v *values) open(db *pebble.DB) error {
 
 	v.running.Go(v.runSyncer)
 	v.running.Go(v.runCollector)
-	signal(v.collector.wake)
+	wait.Wake(v.collector.wake)
 	return nil
 }
 

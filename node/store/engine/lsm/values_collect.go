@@ -26,6 +26,9 @@ const (
 	cheapShare = 0.9
 	// maxMergedFiles limits the files of one rewrite, and thus the markers that it deletes in one batch.
 	maxMergedFiles = 4
+	// maxRetiredFiles is the size of the replaced files, in full files, at which the collector interrupts a series of
+	// rewrites to remove them. A removal needs a flush, and each flush brings Pebble's next compaction closer.
+	maxRetiredFiles = filesPerReserve
 	// collectPause is the time between two rounds of the collector.
 	collectPause = 250 * time.Millisecond
 )
@@ -65,7 +68,7 @@ type garbage struct {
 
 func (c *collector) requestFlush() {
 	c.flushRequested.Store(true)
-	signal(c.wake)
+	wait.Wake(c.wake)
 }
 
 // retire schedules the removal of files. The commit that has dropped them must have returned.
@@ -77,7 +80,7 @@ func (c *collector) retire(droppedSet *fileSet, files []*file) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.retired = append(c.retired, retiredFiles{files: files, droppedSet: droppedSet})
-	signal(c.wake)
+	wait.Wake(c.wake)
 }
 
 // runCollector collects until the database is closed. It runs only after a change, or while something is pending.
@@ -94,7 +97,7 @@ func (v *values) runCollector() {
 			v.opts.Logger.Errorf("background error: %s", err)
 		}
 		if pending || err != nil {
-			signal(v.collector.wake)
+			wait.Wake(v.collector.wake)
 		}
 		_ = wait.Sleep(v.stopping, collectPause) // the select notices the end
 	}
@@ -103,7 +106,7 @@ func (v *values) runCollector() {
 // collect rewrites files until none is due. pending reports whether open snapshots hold back more work.
 func (v *values) collect() (pending bool, err error) {
 	for due := true; due && err == nil; {
-		err = v.step(v.stopping, func(candidates []*file) []*file {
+		err = v.step(v.stopping, maxRetiredFiles*v.fileBytes, func(candidates []*file) []*file {
 			pending = slices.ContainsFunc(candidates, (*file).isHeldBack)
 			chosen := v.chooseDue(candidates)
 			due = chosen != nil
@@ -127,7 +130,7 @@ func (v *values) reclaim(ctx context.Context) (first error) {
 
 	// The first step only removes the files that are already retired.
 	for _, f := range slices.Insert(files, 0, nil) {
-		first = cmp.Or(first, v.step(ctx, func(candidates []*file) []*file {
+		first = cmp.Or(first, v.step(ctx, 0, func(candidates []*file) []*file {
 			if i := slices.Index(candidates, f); i >= 0 && !f.garbage.damaged {
 				return v.withNeighbours(candidates, i)
 			}
@@ -137,8 +140,9 @@ func (v *values) reclaim(ctx context.Context) (first error) {
 	return first
 }
 
-// step rewrites the adjacent files that choose returns, and removes the retired files.
-func (v *values) step(ctx context.Context, choose func(candidates []*file) []*file) error {
+// step rewrites the adjacent files that choose returns, and removes the retired files. After a successful rewrite, it
+// leaves them to the next step if they are smaller than keepBytes.
+func (v *values) step(ctx context.Context, keepBytes int64, choose func(candidates []*file) []*file) error {
 	select {
 	case v.collector.working <- struct{}{}:
 		defer v.collector.working.Unlock()
@@ -156,6 +160,9 @@ func (v *values) step(ctx context.Context, choose func(candidates []*file) []*fi
 			defer v.collector.behind.Store(nil)
 		}
 		err = v.report(v.rewrite(ctx, set, chosen))
+		if err == nil && v.collector.retiredBytes.Load() < keepBytes {
+			return ctx.Err()
+		}
 	}
 	return cmp.Or(err, v.removeRetired(ctx), ctx.Err())
 }

@@ -12,6 +12,7 @@ import (
 
 	"raftsman.dev/node/store/engine"
 	"raftsman.dev/node/store/engine/valuefile"
+	"raftsman.dev/node/wait"
 )
 
 // readBuffer holds a value that Get has read from a file, until Close.
@@ -70,7 +71,7 @@ func (v *values) openFile(choose func() *file) (r valuefile.Reader, found bool, 
 		}
 
 		if err == nil && f.LacksIndex() {
-			signal(v.collector.wake)
+			wait.Wake(v.collector.wake)
 		}
 		return r, err == nil, v.report(err)
 	}

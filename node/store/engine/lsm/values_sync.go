@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"raftsman.dev/node/store/engine/valuefile"
+	"raftsman.dev/node/wait"
 )
 
 const (
@@ -49,7 +50,7 @@ func (s *syncer) wrote(w *valuefile.Writer, bytes int64, isNew bool, threshold u
 	s.unsynced.directory = s.unsynced.directory || isNew
 	s.bytes += bytes
 	if s.bytes >= int64(threshold) {
-		signal(s.wake)
+		wait.Wake(s.wake)
 	}
 }
 
@@ -60,7 +61,7 @@ func (s *syncer) finish(w *valuefile.Writer) {
 
 	s.unsynced.finished = append(s.unsynced.finished, w)
 	s.unsynced.newest = nil
-	signal(s.wake)
+	wait.Wake(s.wake)
 }
 
 // state returns the unsynced bytes, and the error of a failed sync.

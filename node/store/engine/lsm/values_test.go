@@ -183,6 +183,74 @@ func TestValuesAreWrittenOnce(t *testing.T) {
 	})
 }
 
+// Values that compress well fill a file's index before the file reaches its size, also in a rewrite.
+func TestFilesHaveLimitedRecords(t *testing.T) {
+	const files, perBatch = 6, 64
+	const values = files * maxFileRecords
+	small := func(revision int) []byte { return valueOf(revision)[:8] }
+
+	disk := vfs.NewMem()
+	d := openSmall(t, disk)
+	for first := 0; first < values; first += perBatch {
+		commit(t, d, func(rows *engine.Writer) {
+			for revision := first; revision < first+perBatch; revision++ {
+				rows.Append(valueKey(revision, "key"), small(revision))
+			}
+		})
+	}
+	if got, _ := valueFileBytes(t, disk); got != files {
+		t.Errorf("%d values are in %d files, want %d", values, got, files)
+	}
+
+	commit(t, d, func(rows *engine.Writer) {
+		for revision := range values {
+			if revision%3 != 0 {
+				rows.DeleteSized(valueKey(revision, "key"), len(small(revision)))
+			}
+		}
+	})
+	must(t, errors.Join(d.Reclaim(t.Context()), d.Flush(), d.Close()))
+
+	d = openSmall(t, disk)
+	defer d.Close()
+	for _, f := range d.values.set.Load().files() {
+		if records := f.Extent().Records; records > maxFileRecords {
+			t.Errorf("%s has %d records, want at most %d", f.Path, records, maxFileRecords)
+		}
+	}
+	for revision := 0; revision < values; revision += 3 {
+		value, closer, err := d.Get(valueKey(revision, "key"))
+		if closer == nil || !bytes.Equal(value, small(revision)) {
+			t.Fatalf("the value of revision %d is missing or wrong; error: %v", revision, err)
+		}
+		must(t, closer.Close())
+	}
+}
+
+// The rewrites after one compaction share their flushes.
+func TestRewritesShareFlushes(t *testing.T) {
+	const files = 4 * maxRetiredFiles
+	synctest.Test(t, func(t *testing.T) {
+		disk := vfs.NewMem()
+		d := openSmall(t, disk)
+		defer d.Close()
+
+		const values = files * testFileBytes / testValueBytes
+		appendValues(t, d, 0, values)
+		settle(t)
+		before := d.Metrics().Flush.Count
+
+		// Each file stays too full to be merged with a neighbour, so each rewrite replaces one file.
+		deleteValues(t, d, 0, values, func(revision int) bool { return revision%20 >= 9 })
+		settle(t)
+		_, size := valueFileBytes(t, disk)
+		rewrites := (files*testFileBytes - size) / (testFileBytes * 9 / 20)
+		if flushes := d.Metrics().Flush.Count - before; rewrites < maxRetiredFiles || flushes > rewrites/2 {
+			t.Errorf("%d rewrites took %d flushes, want several rewrites for each flush", rewrites, flushes)
+		}
+	})
+}
+
 // A long read keeps the values that it can see, but not the values that were written and deleted after it began.
 func TestSnapshotHoldsBackOnlyItsOwnFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

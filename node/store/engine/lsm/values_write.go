@@ -9,6 +9,7 @@ import (
 
 	"raftsman.dev/node/store/engine"
 	"raftsman.dev/node/store/engine/valuefile"
+	"raftsman.dev/node/wait"
 )
 
 // batch is a Pebble batch together with the changes to the value files.
@@ -260,7 +261,7 @@ func (v *values) countDeletions(b *batch) (err error) {
 
 	for _, f := range changed {
 		err = errors.Join(err, b.Set(f.rowKey(), f.rowValue()))
-		signal(v.collector.wake)
+		wait.Wake(v.collector.wake)
 	}
 	return err
 }
