@@ -66,6 +66,7 @@ func (h *host) openStore(string, *storage.Space) (*kv.Store, error) {
 	}
 
 	opts.Versions = h.supported()
+	opts.NeedsBlocks = func() bool { return h.runID == runID && h.watchers != nil && h.watchers.hub.HasWatchers() }
 	opts.OnChange = func(c kv.Changes) {
 		if h.runID == runID && h.leases != nil {
 			h.stopOnError(h.applyLeaseChanges(c))

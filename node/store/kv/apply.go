@@ -32,6 +32,9 @@ func (s *Store) Apply(entries []Entry, config uint64, membership []byte) ([]Resu
 	b := &s.batch
 	b.begin()
 	defer b.end()
+	if s.opts.NeedsBlocks != nil && !s.opts.NeedsBlocks() {
+		b.keys.OmitBlocks()
+	}
 
 	results := make([]Result, 0, len(entries))
 	hashes := make([]StateHash, 0, len(entries))

@@ -33,6 +33,42 @@ func TestBlocksHaveLittleSpareCapacity(t *testing.T) {
 	}
 }
 
+// A batch whose blocks nobody needs passes none on, but stores the same events.
+func TestUnneededBlocks(t *testing.T) {
+	var needed bool
+	var published int
+	s := mustOpen(t, "s", Options{
+		Engine:      memory.New(),
+		NeedsBlocks: func() bool { return needed },
+		OnChange:    func(c Changes) { published = len(c.Blocks) },
+	})
+	defer mustClose(t, s)
+
+	w := &entryBuilder{}
+	var want []string
+	for _, needed = range []bool{true, false, false, true} {
+		values := []string{"small", string(noise(600)), "small again"}
+		mustApply(t, s, []Entry{w.put("a", values[0]), w.put("b", values[1]), w.put("c", values[2])})
+		want = append(want, values...)
+		if (published > 0) != needed {
+			t.Errorf("got %d blocks, want blocks: %v", published, needed)
+		}
+	}
+
+	v := s.View()
+	defer mustClose(t, v)
+	must(t, v.CheckInvariants())
+
+	var got []string
+	must(t, v.StoredEvents(1, func(e Event) bool {
+		got = append(got, string(e.KV.Value))
+		return true
+	}))
+	if !slices.Equal(got, want) {
+		t.Errorf("stored values = %q, want %q", got, want)
+	}
+}
+
 // BenchmarkShortLeases applies a backlog in one batch, in which each lease is granted, gets a key and is revoked.
 func BenchmarkShortLeases(b *testing.B) {
 	w := &entryBuilder{}

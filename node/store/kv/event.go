@@ -10,8 +10,8 @@ type Changes struct {
 	Compacted Revision
 	// Blocks holds the encoded events in order; decode them with mvcc.EachEvent. The blocks are never modified, so the
 	// receiver may keep them. An event's revision is its KV.ModRevision, and the events of one revision may span
-	// consecutive blocks. Blocks is empty after a very large deletion, in which case the receiver must read the events
-	// from a View.
+	// consecutive blocks. Blocks is empty after a very large deletion, or because of Options.NeedsBlocks. The receiver
+	// must then read the events from a View.
 	Blocks [][]byte
 	// Leases are the changes of leases, in order: grants, checkpoints and revocations.
 	Leases []LeaseChange

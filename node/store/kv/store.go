@@ -72,6 +72,9 @@ type Options struct {
 	// OnChange, if not nil, is called on the applying goroutine after each batch and after a snapshot is installed, as
 	// soon as readers can see the change. It must not block.
 	OnChange func(Changes)
+	// NeedsBlocks, if not nil, is called on the applying goroutine before each batch. If it returns false,
+	// Changes.Blocks of that batch is empty.
+	NeedsBlocks func() bool
 	// MakeRoom, if not nil, is called on the applying goroutine before a Loader or a large deletion writes about the
 	// given number of bytes. No iterator pins files at that time, so it may call Flush and Reclaim to free disk space.
 	// An error fails the write.

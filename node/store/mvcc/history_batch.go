@@ -17,6 +17,7 @@ type history struct {
 	plain, bare blocks
 	storedPlain int           // if there are bare blocks: the number of plain blocks that precede them on disk
 	last        eventPosition // of the newest event
+	onlyBare    bool          // no watcher needs the plain form, so all events are stored in bare blocks
 }
 
 // add appends an event. The events of a batch must come in order. An event's position is its revision, and its number
@@ -26,6 +27,11 @@ func (h *history) add(e *Event) {
 		h.last.sub++
 	} else {
 		h.last = eventPosition{revision: e.KV.ModRevision}
+	}
+
+	if h.onlyBare {
+		h.bare.add(e, h.last)
+		return
 	}
 
 	// Once the bare form has started, it receives every event.
@@ -69,6 +75,7 @@ func (h *history) clear() {
 	const handedOver, reusable = true, false
 	h.plain.clear(handedOver)
 	h.bare.clear(reusable)
+	h.storedPlain = 0
 }
 
 // block is a block of the history.

@@ -182,23 +182,26 @@ func NewStepped(o Options) *Hub {
 // Step runs one iteration of the pump of a hub from NewStepped. It reports whether the pump has made progress.
 func (h *Hub) Step() bool { return h.pump.iterate() }
 
+// HasWatchers reports whether the hub has any watchers. Without them, Publish has no use for the events of a batch.
+func (h *Hub) HasWatchers() bool { return h.watchers.Load() > 0 }
+
 // Publish passes the changes of an applied batch to the watchers. The applier must call it for each batch in order:
 // after the batch is visible in the store, but before its proposers receive their results and before garbage collection
 // runs. Publish never waits for a watcher.
 func (h *Hub) Publish(c kv.Changes) {
 	// If c contains a compaction, keep a snapshot open, so that watchers that are slightly behind can still read the
 	// compacted events.
-	if h.watchers.Load() > 0 {
+	if h.HasWatchers() {
 		h.keepHistory(c)
 	}
 
 	h.mu.Lock()
 	h.mu.compacted = c.Compacted
-	// c.Blocks holds the batch's events. It is empty after a very large deletion, and after the store has switched to a
-	// snapshot (c.Switched).
+	// c.Blocks holds the batch's events. It is empty after a very large deletion, after the store has switched to a
+	// snapshot (c.Switched), and if the first watcher has begun during the batch.
 	lacksEvents := len(c.Blocks) == 0 && c.Revision > h.mu.revision
 	switch {
-	case h.watchers.Load() == 0:
+	case !h.HasWatchers():
 		h.mu.ring.clear() // later watchers that need these events read them from history
 	case c.Switched || c.Revision < h.mu.revision || lacksEvents:
 		// The ring must have no gap. If it holds 5 to 7, and a snapshot or a large deletion brings 8 without its
@@ -210,12 +213,12 @@ func (h *Hub) Publish(c kv.Changes) {
 
 	h.mu.revision = c.Revision
 	// The permissions may have changed, so cancel the watchers that have lost access.
-	if (c.AuthChanged || c.Switched) && h.watchers.Load() > 0 {
+	if (c.AuthChanged || c.Switched) && h.HasWatchers() {
 		h.mu.commands = append(h.mu.commands, (*pump).cancelDenied)
 	}
 
 	h.mu.Unlock()
-	if h.watchers.Load() > 0 {
+	if h.HasWatchers() {
 		wake(h.notify)
 	}
 }
@@ -232,7 +235,7 @@ func (h *Hub) TickProgress(now time.Time) {
 	h.mu.Lock()
 	h.mu.tick = now
 	h.mu.Unlock()
-	if h.watchers.Load() > 0 {
+	if h.HasWatchers() {
 		wake(h.notify)
 	}
 }
