@@ -55,9 +55,10 @@ func allLeasesHeld(t *testing.T) {
 	g.kill(g.members...)
 	g.startAll()
 	for round := range leaseRounds {
-		follower := g.others(g.leading())[0]
+		leader := g.leading()
+		follower := g.others(leader)[0]
 		g.kill(follower)
-		g.must(load.Fill(t.Context(), g.endpoints(), fmt.Sprintf("fill/%d", round), 3000, 0))
+		g.writePastLog(leader, fmt.Sprintf("fill/%d", round))
 		g.start(follower)
 		g.ready(follower)
 		g.until(follower.Name+" has installed a snapshot", func(ctx context.Context) error {
@@ -83,6 +84,23 @@ func allLeasesHeld(t *testing.T) {
 	restored.members[0].restore(location, restored.members[0].Dir)
 	restored.startAll()
 	restored.requireAllLeases("restored")
+}
+
+// writePastLog writes below the prefix until the leader has dropped the entries that a stopped member needs next. A
+// fixed number of writes would not do, because the leader keeps them until it has noticed that the member is down.
+func (g *group) writePastLog(leader *member, prefix string) {
+	g.t.Helper()
+	before, err := leader.status(g.t.Context(), admin.StatusOptions{})
+	g.must(err)
+
+	g.until(leader.Name+" has compacted its log", func(ctx context.Context) error {
+		g.must(load.Fill(g.t.Context(), g.endpoints(), prefix, 1000, 0))
+		now, err := leader.status(ctx, admin.StatusOptions{})
+		if err == nil && now.First <= before.Last+1 {
+			err = fmt.Errorf("the log begins at %d, want after %d", now.First, before.Last+1)
+		}
+		return err
+	})
 }
 
 // grantAllLeases grants leases up to the default limit, and attaches a key to each. The next grant must be refused.
