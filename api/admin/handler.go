@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"time"
 )
 
 // maxBody is the maximum size of a request or response, in bytes. It is enough for hundreds of members.
@@ -18,15 +17,10 @@ const maxBody = 1 << 20
 type StatusOptions struct {
 	// Hash requests Status.StateHash.
 	Hash bool
-	// Quorum requests Status.Quorate, which costs one linearizable read. If the read does not complete before the
-	// context ends, Quorate is false and no error is returned.
+	// Quorum requests Status.Quorate, which costs one linearizable read. If the read does not complete within
+	// about an election, Quorate is false and no error is returned.
 	Quorum bool
 }
-
-// quorumTimeout is the time limit for the linearizable read in a status request, so that the rest of the status is
-// returned even without a quorum. It is longer than an election, but shorter than the operator's timeout for the
-// request.
-const quorumTimeout = 1500 * time.Millisecond
 
 // Node is the member that serves the admin API. To reject a request, a method returns an *Error. Any other error is
 // reported as ReasonUnavailable, because the outcome may be unknown.
@@ -72,14 +66,7 @@ func serveStatus(get func(context.Context, StatusOptions) (Status, error), w htt
 	query := r.URL.Query()
 	options := StatusOptions{Hash: query.Get("hash") == "1", Quorum: query.Get("quorum") == "1"}
 
-	ctx := r.Context()
-	if options.Quorum {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, quorumTimeout)
-		defer cancel()
-	}
-
-	status, err := get(ctx, options)
+	status, err := get(r.Context(), options)
 	if err != nil {
 		refuse(w, err)
 		return

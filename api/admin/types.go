@@ -88,7 +88,7 @@ type Status struct {
 	// Unhealthy is nil if a joined member is healthy.
 	Unhealthy *Unhealthy `json:"unhealthy,omitempty"`
 	// Quorate is set if a leader has just confirmed a linearizable read for this member. It is set only on request (GET
-	// /v1/status?quorum=1), and only if the read completes before the request's deadline.
+	// /v1/status?quorum=1), and only if the read completes within about an election.
 	Quorate bool `json:"quorate,omitempty"`
 
 	Membership *Membership `json:"membership,omitempty"`

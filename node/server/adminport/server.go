@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"time"
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/disk/datadir"
@@ -72,8 +73,39 @@ type Member struct {
 	Migration     *migrate.Service
 }
 
+// quorumTimeout is the time limit for the linearizable read in a status request, so that the rest of the status is
+// returned even without a quorum. It is longer than an election, but shorter than the operator's timeout for the
+// request.
+const quorumTimeout = 1500 * time.Millisecond
+
 // Status implements admin.Node.
 func (m Member) Status(ctx context.Context, options admin.StatusOptions) (admin.Status, error) {
+	st, err := m.status(ctx, options.Quorum)
+	if err != nil || !options.Hash || isUnusable(st.State) {
+		return st, err
+	}
+
+	// The hash reads the whole store, so quorumTimeout must not apply to it.
+	hash, index, err := m.Disk.Store.Hash(ctx)
+	if err != nil {
+		return admin.Status{}, err
+	}
+	st.StateHash = fmt.Sprintf("%016x", hash)
+	st.HashIndex = index
+	return st, nil
+}
+
+// isUnusable reports whether a member in this state must not use its data.
+func isUnusable(s admin.State) bool { return s == admin.StateCorrupt || s == admin.StateCopied }
+
+// status returns the status without the hash.
+func (m Member) status(ctx context.Context, checkQuorum bool) (admin.Status, error) {
+	if checkQuorum {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, quorumTimeout)
+		defer cancel()
+	}
+
 	st := m.Identity.status(m.state())
 	st.ClusterID = formatID(m.Membership.Local.Cluster())
 	if st.State == admin.StateRemoved {
@@ -82,7 +114,7 @@ func (m Member) Status(ctx context.Context, options admin.StatusOptions) (admin.
 	if isolation := m.Membership.PendingReports.Isolation.Load(); isolation != nil {
 		st.Problem = isolation.Problem
 	}
-	if st.State == admin.StateCorrupt || st.State == admin.StateCopied {
+	if isUnusable(st.State) {
 		return st, nil
 	}
 
@@ -101,16 +133,7 @@ func (m Member) Status(ctx context.Context, options admin.StatusOptions) (admin.
 		}
 	}
 
-	if options.Hash {
-		hash, index, err := m.Disk.Store.Hash(ctx)
-		if err != nil {
-			return admin.Status{}, err
-		}
-		st.StateHash = fmt.Sprintf("%016x", hash)
-		st.HashIndex = index
-	}
-
-	if options.Quorum && st.State == admin.StateJoined {
+	if checkQuorum && st.State == admin.StateJoined {
 		st.Quorate = m.Runner.Barrier(ctx) == nil
 	}
 	return st, nil
