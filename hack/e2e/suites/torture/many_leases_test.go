@@ -83,7 +83,7 @@ func allLeasesHeld(t *testing.T) {
 
 	restored.members[0].restore(location, restored.members[0].Dir)
 	restored.startAll()
-	restored.requireAllLeases("restored")
+	restored.requireLeases("restored", rpctypes.ErrLeaseNotFound) // a restore makes all leases non-renewable
 }
 
 // writePastLog writes below the prefix until the leader has dropped the entries that a stopped member needs next. A
@@ -133,8 +133,14 @@ func (g *group) grantAllLeases() {
 	}
 }
 
-// requireAllLeases checks that no member has exited, and that all leases and their keys exist.
+// requireAllLeases is requireLeases for leases that can be renewed.
 func (g *group) requireAllLeases(stage string) {
+	g.t.Helper()
+	g.requireLeases(stage, nil)
+}
+
+// requireLeases checks that no member has exited, that all leases and their keys exist, and the result of renewals.
+func (g *group) requireLeases(stage string, wantRenewal error) {
 	g.t.Helper()
 	g.ready(g.members...)
 
@@ -158,11 +164,15 @@ func (g *group) requireAllLeases(stage string) {
 			stage, len(list.Leases), keys.Count, limit.DefaultLeases)
 	}
 
-	// The list comes from the store. A renewal shows that the leader also has the lease in memory.
+	// The list comes from the store. The remaining time shows that the leader also has the lease in memory.
 	const sampleEvery = 2000
 	for i := 0; i < len(list.Leases); i += sampleEvery {
-		if _, err := c.KeepAliveOnce(ctx, list.Leases[i].ID); err != nil {
-			g.t.Fatalf("%s: renew lease %d: got %v, want no error", stage, list.Leases[i].ID, err)
+		id := list.Leases[i].ID
+		left, err := c.TimeToLive(ctx, id)
+		g.must(err)
+		if _, err := c.KeepAliveOnce(ctx, id); left.TTL <= 0 || !errors.Is(err, wantRenewal) {
+			g.t.Fatalf("%s: lease %d has %d s left, and its renewal returns %v, want some time and %v",
+				stage, id, left.TTL, err, wantRenewal)
 		}
 	}
 }
