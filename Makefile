@@ -434,7 +434,7 @@ diff: build bin/devcluster ## send the same random requests to etcd and Raftsman
 .PHONY: torture
 torture: build ## kill members, cut their power, and damage, hang and fill their disks (root)
 	cd hack/e2e/suites/torture && RAFTSMAN_TORTURE=$(BIN)/raftsman $(search) $(GO_TEST) . -count=1 -v -timeout 60m \
-		-run 'TestTorture/$(quoted_run)' -torture.cycles $(or $(CYCLES),10) -torture.seed $(SEED) \
+		-run 'TestTorture/($(quoted_run))' -torture.cycles $(or $(CYCLES),10) -torture.seed $(SEED) \
 		$(if $(SHORT),,$(if $(ALL)$(RUN),-torture.all)) $(if $(SOAK),-torture.soak $(SOAK))
 
 ## RUN=PATTERN  FOR=1m
