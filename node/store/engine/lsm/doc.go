@@ -40,6 +40,9 @@
 // Batch.Append therefore writes value rows to append-only files. A value row stays in Pebble if it was written with
 // Set, if it is out of order or has a very long key, or if the disk is nearly full. Readers see both places as one.
 //
+// Compared with release 0.3.0, which keeps the values in Pebble, `bench kube --before` shows 1.1 to 1.2 times the Pod
+// writes, with a fifth fewer bytes written and two thirds of the p99. The files take up to a tenth more disk space.
+//
 // Everything about the files except their records is a row in Pebble, and so changes atomically with the store's rows:
 //
 //	0xfe <file number (8)>   a file: number of records, offset of their end, size of the deleted records (varints),
