@@ -33,7 +33,7 @@ func TestBlocksHaveLittleSpareCapacity(t *testing.T) {
 	}
 }
 
-// A batch whose blocks nobody needs passes none on, but stores the same events.
+// If Options.NeedsBlocks returns false, Changes.Blocks is empty, and the store still has all events.
 func TestUnneededBlocks(t *testing.T) {
 	var needed bool
 	var published int
