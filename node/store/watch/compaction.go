@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/wait"
 )
 
 // A compaction must not cancel a watcher that keeps up. However, even such a watcher may have to read events from the
@@ -68,7 +69,7 @@ func (h *Hub) keepHistory(c kv.Changes) {
 	h.mu.Unlock()
 
 	h.closeKept(onlyExpired)
-	wake(h.notify)
+	wait.Wake(h.notify)
 }
 
 // KeepsHistory reports whether the hub holds snapshots that keep compacted history on disk.

@@ -10,6 +10,7 @@ import (
 
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/mvcc"
+	"raftsman.dev/node/wait"
 )
 
 var (
@@ -219,7 +220,7 @@ func (h *Hub) Publish(c kv.Changes) {
 
 	h.mu.Unlock()
 	if h.HasWatchers() {
-		wake(h.notify)
+		wait.Wake(h.notify)
 	}
 }
 
@@ -236,7 +237,7 @@ func (h *Hub) TickProgress(now time.Time) {
 	h.mu.tick = now
 	h.mu.Unlock()
 	if h.HasWatchers() {
-		wake(h.notify)
+		wait.Wake(h.notify)
 	}
 }
 
@@ -318,7 +319,7 @@ func (h *Hub) admit(w *watcher) (revision kv.Revision, ok bool) {
 	w.compactedAtStart = h.mu.compacted
 	h.watchers.Add(1)
 	h.mu.commands = append(h.mu.commands, func(p *pump) { p.startWatcher(w) })
-	wake(h.notify)
+	wait.Wake(h.notify)
 	return h.mu.revision, true
 }
 
@@ -340,5 +341,5 @@ func (h *Hub) enqueue(command func(*pump)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.mu.commands = append(h.mu.commands, command)
-	wake(h.notify)
+	wait.Wake(h.notify)
 }

@@ -7,6 +7,7 @@ import (
 
 	"raftsman.dev/node/invariants"
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/wait"
 )
 
 // pump is the state of the hub's goroutine, which distributes events to the watchers' queues. No other goroutine
@@ -41,7 +42,7 @@ func (p *pump) run() {
 	for {
 		if p.iterate() {
 			// There may be more to do, so make the select below return at once.
-			wake(p.hub.notify)
+			wait.Wake(p.hub.notify)
 		}
 		select {
 		case <-p.hub.done:

@@ -1,6 +1,9 @@
 package watch
 
-import "raftsman.dev/node/store/kv"
+import (
+	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/wait"
+)
 
 // A stream is one client connection with any number of watchers, and has one queue of responses:
 //
@@ -309,7 +312,7 @@ func (h *Hub) releaseResponse(r Response) {
 // reaches 0, the pump is woken to let that history go.
 func (h *Hub) releaseStore() {
 	if h.inStore.Add(-1) == 0 && h.KeepsHistory() {
-		wake(h.notify) // for pump.releaseHistory
+		wait.Wake(h.notify) // for pump.releaseHistory
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/wait"
 )
 
 // This file implements the client's side of the watch hub, which serves all watches of a member. Three goroutines work
@@ -342,7 +343,7 @@ func (s *Stream) dequeue() (Response, bool, error) {
 
 	s.releaseSendingLocked()
 	if s.mu.err != nil {
-		wake(s.notify) // for other waiting callers
+		wait.Wake(s.notify) // for other waiting callers
 		return Response{}, false, s.mu.err
 	}
 
@@ -362,7 +363,7 @@ func (s *Stream) dequeue() (Response, bool, error) {
 	s.hub.events.Add(uint64(len(it.Events)))
 	s.requestResumeLocked()
 	if len(s.mu.items) > 0 {
-		wake(s.notify)
+		wait.Wake(s.notify)
 	}
 
 	return it.Response, true, nil
@@ -386,7 +387,7 @@ func (s *Stream) popLocked() item {
 	s.mu.bytes -= it.bytes
 	if it.control {
 		s.mu.controls--
-		wake(s.controlRoom)
+		wait.Wake(s.controlRoom)
 	}
 
 	return it
@@ -433,7 +434,7 @@ func (s *Stream) awaitControlRoom(ctx context.Context) error {
 	// controlRoom wakes only one waiter, who must pass the signal on if others can proceed too. That is the case if the
 	// stream has ended, or if there is room for another response after the caller's.
 	if s.mu.err != nil || s.mu.controls < maxControls-1 {
-		wake(s.controlRoom)
+		wait.Wake(s.controlRoom)
 	}
 	if err := s.mu.err; err != nil {
 		s.mu.Unlock()
@@ -452,7 +453,7 @@ func (s *Stream) pushLocked(it item) {
 	}
 	s.mu.bytes += it.bytes
 	s.mu.items = append(s.mu.items, it)
-	wake(s.notify)
+	wait.Wake(s.notify)
 }
 
 // Close ends the stream and all its watchers. It does not wait.
@@ -487,15 +488,7 @@ func (s *Stream) fail(reason error) {
 		w.endLocked()
 	}
 
-	wake(s.notify)
-	wake(s.controlRoom)
+	wait.Wake(s.notify)
+	wait.Wake(s.controlRoom)
 	s.hub.removeStream(s)
-}
-
-// wake signals a channel without blocking. If no goroutine is waiting, the next waiter receives the signal.
-func wake(notify chan struct{}) {
-	select {
-	case notify <- struct{}{}:
-	default:
-	}
 }
